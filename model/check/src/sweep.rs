@@ -60,7 +60,7 @@ const STATES_BEFORE_WALKS: u64 = 1_000_000;
 /// The number of walks, which take about a sixth of the time of a sweep that passes.
 const WALKS: u64 = 30_000;
 
-/// The number of walks among the [likely stages](Sweep::likely_stages).
+/// The number of walks among the [likely stages](Sweep::likely_stages). No search follows so few.
 const FEW_WALKS: u64 = 3_000;
 
 /// The most records, and the highest budget, that the command line accepts.
@@ -227,11 +227,7 @@ impl Sweep {
                 || catching.iter().any(|run| run.scenario == scenario.name)
         });
 
-        let mut walks = self.walks_stage(&|bounds| bounds, None, FEW_WALKS);
-        // The searches that follow the walks take seconds.
-        if let Some(Stage { walks: Some(walks), .. }) = &mut walks {
-            walks.aim.exposing.clear();
-        }
+        let walks = self.walks_stage(&|bounds| bounds, None, FEW_WALKS);
         scenarios.into_iter().map(Stage::from).chain(walks).collect()
     }
 

@@ -122,6 +122,20 @@ fn a_pass_counts_the_searches_that_were_exhausted_and_cut_off() {
     assert!(searches["exhausted"] == 0 && searches["cut_off"].as_u64() > Some(1), "{searches}");
 }
 
+/// The fault acts only after two failures, and needs a third. Walks miss it with this seed.
+#[test]
+#[ignore = "slow"]
+fn the_failures_that_a_change_needs_are_searched_with_each_further_one() {
+    let ran = run(
+        "check",
+        &["run", "--engine=walks", "--fault=refused-before-committed", "--format=json"],
+    );
+    let answer: serde_json::Value = serde_json::from_str(&ran.out).unwrap();
+    let searches = &answer["runs"][0]["walks"]["searches"];
+    assert_eq!(ran.code, Some(exit::VIOLATION), "{}", ran.out);
+    assert!(searches["states"].as_u64() > Some(0), "{searches}");
+}
+
 /// The search from beyond this threshold has too many brokers to get far.
 #[test]
 #[ignore = "slow"]

@@ -7,6 +7,9 @@
 //!
 //! A rule that counts brokers may be harmless in the first cluster in which it acts. So the
 //! scenario is also searched in every larger one, with [bystanders](super::bystanders).
+//!
+//! A change may also need so many failures to act that the searches of any two end there. So those
+//! failures are searched together with each further one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,7 +23,7 @@ use levelwise::walks::{Random, without_one, without_runs};
 use super::aim::{Exposing, Gauge};
 use super::batch::{Batch, Find, LONGEST};
 use super::bystanders::search_among;
-use super::leads::Lead;
+use super::leads::{self, Lead};
 use super::schedule::Plan;
 use super::stalls::come_to_rest;
 use super::{Finding, LIVELOCK, Searches, Walked, Walks};
@@ -31,10 +34,12 @@ use crate::{
     Checks, Engine, Files, Goal, Limits, ModelPanic, Observer, SearchResult, number, search_with,
 };
 
-/// The limit of each search, and the number of states after which no further one begins. Those with
-/// bystanders are counted apart from the others.
+/// The limit of each search, and the number of states after which no further one of its kind begins.
 const MAX_STATES: u64 = 2_000_000;
 const STATES_IN_ALL: u64 = 4_000_000;
+
+/// With fewer walks than this, the user wants a quick answer, and no search follows.
+const FEWEST_WALKS: u64 = 30_000;
 
 /// How many walks look for a case within a scenario.
 const WALKS_TO_MEET: u64 = 1_000;
@@ -49,7 +54,7 @@ const LEADS_TRIED: usize = 20;
 /// Where a search begins.
 #[derive(Clone)]
 struct Start {
-    case: usize,
+    target: Option<usize>,
     scope: Scope,
     /// The steps that lead there.
     way: Vec<Action>,
@@ -65,6 +70,10 @@ impl Walks {
         limits: &Limits,
         walked: &mut Walked,
     ) -> Option<(Scope, Find)> {
+        if self.count < FEWEST_WALKS {
+            return None;
+        }
+
         walked.searches = Searches::default();
         let mut among_bystanders = Vec::new();
         let mut whole = Vec::new();
@@ -96,14 +105,46 @@ impl Walks {
 
         // Every scenario gets its small clusters before any gets a large one.
         among_bystanders.sort_by_key(|start| start.scope.bounds.brokers);
-        let mut kinds = [among_bystanders, whole].into_iter();
-        kinds.find_map(|starts| self.search_each(&starts, settled, limits, walked))
+        let kinds = [
+            (among_bystanders, Checks::Safety),
+            (whole, self.checks),
+            (self.with_a_further_failure(&walked.leads), Checks::Safety),
+        ];
+        kinds
+            .iter()
+            .find_map(|(starts, checks)| self.search_each(starts, *checks, settled, limits, walked))
+    }
+
+    /// Returns the initial state with the fewest failures that have led to each target, once for
+    /// each further kind of failure and each min ISR.
+    fn with_a_further_failure(&self, leads: &[Lead]) -> Vec<Start> {
+        let Some(ceiling) = &self.aim.ceiling else { return Vec::new() };
+        let mut starts: Vec<Start> = Vec::new();
+
+        for target in BTreeSet::from_iter(leads.iter().map(|lead| lead.target)) {
+            let Some(lead) = leads::plainest(leads, target) else { continue };
+            let players = lead.scope.bounds.brokers;
+            let of_size = self.scopes.iter().filter(|scope| scope.bounds.brokers == players);
+            let min_isrs = BTreeSet::from_iter(of_size.map(|scope| scope.bounds.min_isr));
+
+            for bounds in lead.with_a_further_failure(ceiling) {
+                for &min_isr in &min_isrs {
+                    let scope = lead.scope.rebounded(Bounds { min_isr, ..bounds.clone() });
+                    let scope = Scope { wrong_disks: scope.wrong_disks.map(|_| 0), ..scope };
+                    if starts.iter().all(|known| known.scope != scope) {
+                        starts.push(Start { target, scope, way: Vec::new(), players });
+                    }
+                }
+            }
+        }
+        starts
     }
 
     /// Searches from one start after the other.
     fn search_each(
         &self,
         starts: &[Start],
+        checks: Checks,
         settled: &[Goal],
         limits: &Limits,
         walked: &mut Walked,
@@ -119,7 +160,7 @@ impl Walks {
             let system = self.system(&self.protocol, &scope);
             // One stall is enough.
             let has_stall = walked.finding.as_ref().is_some_and(Finding::is_stall);
-            let checks = if has_stall { Checks::Safety } else { self.checks };
+            let checks = if has_stall { Checks::Safety } else { checks };
             let found = self.search_from(start, &system, checks, settled, limits);
             walked.searches.states += found.figures.unique;
             if let Some(find) = self.find_of(&found, &start.way, &system, settled) {
@@ -183,7 +224,7 @@ impl Walks {
         let resized = scenario.rebounded(cluster.clone());
         let is_other = *cluster != scenario.bounds || cluster.brokers > players;
         if is_other && self.is_met_within(case, &resized) {
-            return Some(Start { case, scope: resized, way: Vec::new(), players });
+            return Some(Start { target: Some(case), scope: resized, way: Vec::new(), players });
         }
 
         let mut leads: Vec<&Lead> = leads.iter().filter(|lead| lead.meets(case)).collect();
@@ -193,7 +234,7 @@ impl Walks {
         let room_for = |lead: &Lead| scenario.rebounded(lead.before(cluster, ceiling));
         let mut tried = leads.iter().take(LEADS_TRIED);
         let (scope, way) = tried.find_map(|lead| self.follow(case, lead, &room_for))?;
-        Some(Start { case, scope, way, players })
+        Some(Start { target: Some(case), scope, way, players })
     }
 
     /// Returns these bounds, and then the same with each number of brokers and min ISR that walks
@@ -304,7 +345,7 @@ fn plans_along(start: &Start, first_batch: usize) -> Vec<Plan> {
     let plan = |batch| Plan {
         batch,
         scope: start.scope.clone(),
-        target: Some(start.case),
+        target: start.target,
         script: start.way.clone(),
         walks: WALKS_OF_A_BATCH,
     };
@@ -358,10 +399,16 @@ mod tests {
             rules.joins = Arc::new(|_, _| false);
         });
         let walks = Walks { checks: Checks::Progress, ..walks(protocol, 0) };
-        let start = Start { case: 0, players: bounds.brokers, scope: bounds.into(), way: vec![] };
+        let start =
+            Start { target: None, players: bounds.brokers, scope: bounds.into(), way: vec![] };
         let system = walks.system(&walks.protocol, &start.scope);
-        let found =
-            walks.search_each(&[start], settled, &Limits::default(), &mut Walked::default());
+        let found = walks.search_each(
+            &[start],
+            Checks::Progress,
+            settled,
+            &Limits::default(),
+            &mut Walked::default(),
+        );
         (system, found.map(|(_, find)| find))
     }
 

@@ -8,6 +8,8 @@ use klog_trace::Action;
 use klog_trace::bounds::{Bounds, Budget, Elr};
 use levelwise::walks::Random;
 
+use super::clusters::intricacy;
+use crate::failure::Failure;
 use crate::system::scope::Scope;
 
 /// How many more records, and failures of each kind in use, follow a lead that fell short.
@@ -35,6 +37,17 @@ pub fn pick<'a>(
     let rank = |lead: &Lead| (lead.distance, lead.scope.bounds.brokers.abs_diff(brokers));
     let best = of_target.clone().map(rank).min()?;
     random.pick_any(&of_target.filter(|lead| rank(lead) == best).collect::<Vec<_>>())
+}
+
+/// Returns the lead that has met a target with the fewest failures, in the plainest cluster.
+pub fn plainest(leads: &[Lead], target: Option<usize>) -> Option<&Lead> {
+    let needs_no_other_kind = |lead: &&Lead| {
+        let mut failures = lead.path.iter().filter_map(|action| Failure::of(*action));
+        failures.all(|failure| matches!(failure, Failure::Budgeted(_)))
+    };
+    let meeting = leads.iter().filter(|lead| lead.target == target && lead.distance == 0);
+    let effort = |lead: &&Lead| (lead.failures(), intricacy(&lead.scope), lead.path.len());
+    meeting.filter(needs_no_other_kind).min_by_key(effort)
 }
 
 impl Lead {
@@ -68,8 +81,7 @@ impl Lead {
         let wanted_records = self.records() + growth + random.below(3) as u8;
         let records = wanted_records.max(drawn.bounds.records).min(ceiling.records);
 
-        let used = |kind| self.spent(kind).saturating_sub(self.first_sends(kind));
-        let wanted = |kind| match (kind, used(kind)) {
+        let wanted = |kind| match (kind, self.used(kind)) {
             // A cluster keeps its kind of producer, whose budget includes the first sends.
             (Budget::Sends, _) if cluster.bounds.sends == 0 => 0,
             (Budget::Sends, used) => records + used + cluster.most(kind).max(1),
@@ -81,8 +93,7 @@ impl Lead {
         let most = Bounds { records, ..cluster.bounds.clone() }
             .with_budgets(|kind| wanted(kind).min(ceiling.budget(kind)));
 
-        let used_in_all: u8 = Budget::ALL.into_iter().map(used).sum();
-        let total = (used_in_all + growth + drawn.failures.unwrap_or(0)).min(MAX_FAILURES);
+        let total = (self.failures() + growth + drawn.failures.unwrap_or(0)).min(MAX_FAILURES);
         // Of the variants with the same producer, the last has deletions if any can.
         let variants = Scope::any(total, &most, &[most.clock]);
         let has_same_producer = |scope: &Scope| (scope.bounds.sends > 0) == (most.sends > 0);
@@ -90,6 +101,42 @@ impl Lead {
             Some(Scope { bounds, failures, .. }) => Scope { bounds, failures, ..*cluster },
             None => cluster.clone(),
         }
+    }
+
+    /// Returns the bounds with this lead's failures and one more, for each kind. Returns none if the
+    /// searches of any two failures have those, or if they are too large for a search.
+    pub fn with_a_further_failure(&self, ceiling: &Bounds) -> Vec<Bounds> {
+        let own = &self.scope.bounds;
+        if !(2..=3).contains(&self.failures()) || own.brokers > 3 || self.records() > 2 {
+            return Vec::new();
+        }
+
+        let records = (self.records() + 1).min(2).min(ceiling.records);
+        let needed = Bounds { records, ..own.clone() }.with_budgets(|kind| match kind {
+            // A cluster keeps its kind of producer, whose budget includes the first sends.
+            Budget::Sends if own.sends > 0 => records + self.used(kind),
+            _ => self.used(kind),
+        });
+        let with_further = |further| {
+            let bounds =
+                needed.with_budgets(|kind| needed.budget(kind) + u8::from(kind == further));
+            let is_allowed = match further {
+                Budget::Sends => own.sends > 0,
+                Budget::PowerLosses => own.elr == Elr::On,
+                _ => bounds.never_spent().next().is_none(),
+            };
+            (is_allowed && bounds.budget(further) <= ceiling.budget(further)).then_some(bounds)
+        };
+        Budget::ALL.into_iter().filter_map(with_further).collect()
+    }
+
+    fn failures(&self) -> u8 {
+        Budget::ALL.into_iter().map(|kind| self.used(kind)).sum()
+    }
+
+    /// How many failures of this kind the lead has.
+    fn used(&self, kind: Budget) -> u8 {
+        self.spent(kind).saturating_sub(self.first_sends(kind))
     }
 
     fn spent(&self, kind: Budget) -> u8 {

@@ -18,7 +18,7 @@
 //! | `chooser.rs` | chooses its steps |
 //! | `situations.rs`, `landmarks.rs` | remember the rare states that it passes |
 //! | `stalls.rs` | decides whether it has ended in a stall |
-//! | `beyond.rs`, `bystanders.rs` | search from where the walks have met a case |
+//! | `starts.rs`, `beyond.rs`, `bystanders.rs` | search from where the walks have met a case |
 //! | `shorten.rs` | shortens a finding |
 
 pub mod aim;
@@ -34,6 +34,7 @@ mod schedule;
 mod shorten;
 mod situations;
 mod stalls;
+mod starts;
 #[cfg(test)]
 mod tests;
 

@@ -306,9 +306,9 @@ pub const FIGURES: &[Figure] = &[
              median takes # ms. # traces violate the fault's known property. They have # % of the \
              steps of the shortest known at the median, and # % at most.",
         ),
-        sentence: "**Walks catch {/2} of {/1} faults within ten seconds**, and lose a record with \
-                   {/3}. The median takes {/4} ms. A trace has {/6} % of the steps of the \
-                   shortest known at the median, and {/7} % at most.",
+        sentence: "**Walks catch {/0} of {/1} faults, {/2} of them within ten seconds**, and lose \
+                   a record with {/3}. The median takes {/4} ms. A trace has {/6} % of the steps \
+                   of the shortest known at the median, and {/7} % at most.",
         ..COUNT
     },
     Figure {

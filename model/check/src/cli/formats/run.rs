@@ -8,7 +8,7 @@ use klog_search::report::{Outcome, Report, Row};
 use klog_search::text::{self, counted};
 use klog_trace::bounds::Elr;
 use klog_trace::property::Kind;
-use klog_trace::property::Property::{AcknowledgedHonestly, CommittedSurvives};
+use klog_trace::property::Property::{AcknowledgedHonestly, CommittedSurvives, OneCopySuffices};
 
 use super::Results;
 use super::suite::table;
@@ -205,8 +205,8 @@ fn tried(shown: &Report, runs: &[Report]) -> String {
         let last = if shown.walks.is_some() { "then random walks" } else { "stopped at this one" };
         return format!("Tried {count}, cheapest first, and {last}.");
     }
-    // An acknowledged record can be lost without ever having been committed.
-    if hits(shown, AcknowledgedHonestly.id()) {
+    // These lose a record too: one that was never committed, or one that had a last copy.
+    if hits(shown, AcknowledgedHonestly.id()) || hits(shown, OneCopySuffices.id()) {
         return coverage(runs);
     }
     format!("{} None lost a record that the guarantee covers.", coverage(runs))

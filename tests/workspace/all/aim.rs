@@ -103,10 +103,12 @@ fn a_rare_order_of_steps_is_found_among_bystanders_if_the_rule_counts_brokers() 
     for (rule, brokers) in [
         ("retried_members: if isr > 2 then now else made", 4),
         ("retried_members: if replicas > 2 then now else made", 3),
+        ("retried_members: if isr >= 3 and hw >= 2 and id = 3 then now else made", 4),
+        ("retried_members: if isr >= 4 and hw >= 2 then now else made", 5),
         ("checks_broker_epoch: isr <= 3 or state != fenced", 5),
     ] {
         let run = walked(rule, 2);
-        assert!(hits(&run, "committed-survives"), "{rule}");
+        assert!(hits(&run, "candidates-complete"), "{rule}");
         assert_eq!(run.bounds.brokers, brokers, "{rule}");
     }
 }
@@ -117,8 +119,7 @@ fn a_pass_counts_the_searches_that_were_exhausted_and_cut_off() {
     let rule = "--rule=retried_members: if isr > 2 then now else made";
     let ran = run("check", &["run", rule, "--max-states=1000", "--format=json"]);
     let answer: serde_json::Value = serde_json::from_str(&ran.out).unwrap();
-    let mut runs = answer["runs"].as_array().unwrap().iter();
-    let searches = &runs.find(|run| run["walks"].is_object()).unwrap()["walks"]["searches"];
+    let searches = &answer["walked"]["walks"]["searches"];
     assert!(searches["exhausted"] == 0 && searches["cut_off"].as_u64() > Some(1), "{searches}");
 }
 

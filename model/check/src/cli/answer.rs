@@ -202,8 +202,11 @@ fn searched_beyond(Searches { states, exhausted, cut_off, skipped }: Searches) -
     let occurred = outcomes.into_iter().filter(|(count, _)| *count > 0);
     let counts: Vec<String> = occurred.map(|(count, how)| format!("{count} {how}")).collect();
     (!counts.is_empty()).then(|| {
-        let states = counted(states, "states");
-        format!("Searches from there found no violation in {states} ({}).", counts.join(", "))
+        let result = match states {
+            0 => "did not run".to_owned(),
+            _ => format!("found no violation in {}", counted(states, "states")),
+        };
+        format!("Searches from there {result} ({}).", counts.join(", "))
     })
 }
 

@@ -103,8 +103,8 @@ impl Lead {
         }
     }
 
-    /// Returns the bounds with this lead's failures and one more, for each kind. Returns none if the
-    /// searches of any two failures have those, or if they are too large for a search.
+    /// Returns the bounds with this lead's failures and one more, for each kind. Returns none if
+    /// the searches of any two failures have those, or if they are too large for a search.
     pub fn with_a_further_failure(&self, ceiling: &Bounds) -> Vec<Bounds> {
         let own = &self.scope.bounds;
         if !(2..=3).contains(&self.failures()) || own.brokers > 3 || self.records() > 2 {

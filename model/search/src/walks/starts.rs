@@ -3,8 +3,9 @@
 //! The scenario that exposes a known fault has a rare order of steps, and is small. So the cluster
 //! follows a lead to a case and comes to rest, and that scenario begins there.
 //!
-//! A rule that counts brokers may be harmless in the first cluster in which it acts. So the
-//! scenario also begins in every larger one, with [bystanders](super::bystanders).
+//! A lead may not fit that scenario, and a rule that counts brokers may be harmless in the first
+//! cluster in which it acts. Then the scenario begins in *healthy* clusters of each size, which get
+//! the lead's records and epochs without its failures. They have [bystanders](super::bystanders).
 //!
 //! A change may need so many failures to act that the searches of any two end there. So those
 //! failures are also combined with each further one.
@@ -12,9 +13,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use klog_trace::Action;
+use klog_model::broker::leo;
 use klog_trace::action::Node;
 use klog_trace::bounds::Bounds;
+use klog_trace::{Acks, Action, BrokerView};
 use levelwise::walks::{Random, without_one, without_runs};
 
 use super::aim::{Exposing, Gauge};
@@ -26,6 +28,7 @@ use crate::Limits;
 use crate::system::System;
 use crate::system::cursor::Cursor;
 use crate::system::scope::Scope;
+use crate::system::state::{State, StateExt as _};
 
 /// How many walks look for a case within a scenario.
 const WALKS_TO_MEET: u64 = 1_000;
@@ -48,6 +51,10 @@ impl Start {
     pub fn has_bystanders(&self) -> bool {
         self.players < self.scope.bounds.brokers
     }
+
+    fn without_bystanders(&self) -> Self {
+        Self { players: self.scope.bounds.brokers, ..self.clone() }
+    }
 }
 
 /// The starts of the exposing scenarios.
@@ -56,7 +63,7 @@ pub struct Starts {
     pub among_bystanders: Vec<Start>,
     /// Those in which every broker plays.
     pub whole: Vec<Start>,
-    /// How often no way to a case that walks have met was found for a scenario.
+    /// How often a scenario got no start for a case that was met, because no batch left a lead.
     pub missing: u64,
 }
 
@@ -66,24 +73,22 @@ impl Walks {
         let mut starts = Starts::default();
         for case in (0..self.aim.cases.len()).rev() {
             for known in self.aim.exposing.iter().filter(|known| !self.covers(known, case)) {
-                let start_in = |cluster| match limits.reached() {
-                    None => self.start(case, known, &cluster, &walked.leads),
-                    Some(_) => None,
-                };
                 let own = &known.scope.bounds;
-                let Some(first) = self.clusters_like(own).into_iter().find_map(start_in) else {
-                    starts.missing += u64::from(walked.reach.met.contains(&case));
-                    continue;
-                };
+                let clusters = self.clusters_like(own).into_iter();
+                let first = clusters
+                    .take_while(|_| limits.reached().is_none())
+                    .find_map(|cluster| self.start(case, known, &cluster, &walked.leads));
 
-                let Bounds { brokers, min_isr, .. } = first.scope.bounds;
-                let larger = self.larger_clusters(own).filter(|cluster| {
-                    let is_first = (cluster.brokers, cluster.min_isr) == (brokers, min_isr);
-                    self.aim.counts_brokers && cluster.brokers >= brokers && !is_first
-                });
-                let all = [first.clone()].into_iter().chain(larger.filter_map(start_in));
-                starts.among_bystanders.extend(all.filter(Start::has_bystanders));
-                starts.whole.push(Start { players: brokers, ..first });
+                let needs_others = self.aim.counts_brokers || first.is_none();
+                let healthy =
+                    if needs_others { self.healthy(case, known, &walked.leads) } else { vec![] };
+                if first.is_none() && healthy.is_empty() && walked.reach.met.contains(&case) {
+                    starts.missing += 1;
+                }
+
+                let all: Vec<Start> = first.into_iter().chain(healthy).collect();
+                starts.whole.extend(all.first().map(Start::without_bystanders));
+                starts.among_bystanders.extend(all.into_iter().filter(Start::has_bystanders));
             }
         }
 
@@ -168,6 +173,31 @@ impl Walks {
         Some(Start { target: Some(case), scope, way, players })
     }
 
+    /// Returns a healthy start in each cluster that has enough brokers for the case.
+    fn healthy(&self, case: usize, known: &Exposing, leads: &[Lead]) -> Vec<Start> {
+        let meeting = leads.iter().filter(|lead| lead.meets(case));
+        let lead = meeting.min_by_key(|lead| (lead.scope.bounds.brokers, lead.path.len()));
+        let Some((lead, ceiling)) = lead.zip(self.aim.ceiling.as_ref()) else { return Vec::new() };
+
+        let system = self.aiming_at(case, &lead.scope);
+        let mut cursor = Cursor::new(&system);
+        follow_to_target(&mut cursor, &lead.path);
+        let own = &known.scope.bounds;
+        let growth = Lead { path: growth_to(cursor.here(), own), ..lead.clone() };
+
+        let start_in = |cluster: Bounds| {
+            let scope = known.scope.rebounded(growth.before(&cluster, ceiling));
+            let way = calmly(&self.system(&self.protocol, &scope), &growth.path);
+            Start { target: Some(case), scope, way, players: known.brokers }
+        };
+        let clusters = [own.clone()].into_iter().chain(self.larger_clusters(own));
+        let fewest = lead.scope.bounds.brokers;
+        let mut starts: Vec<Start> =
+            clusters.filter(|cluster| cluster.brokers >= fewest).map(start_in).collect();
+        starts.truncate(if self.aim.counts_brokers { usize::MAX } else { 1 });
+        starts
+    }
+
     /// Returns these bounds, and then the same with each number of brokers and min ISR that walks
     /// have, since a case may need those. The smallest come first.
     fn clusters_like(&self, own: &Bounds) -> Vec<Bounds> {
@@ -214,6 +244,48 @@ impl Walks {
         way.extend(come_to_rest(&mut cursor, &mut Random::new(self.seed, 0)));
         Some((scope, way))
     }
+}
+
+/// Returns the writes, the deletion, the moves and the checkpoint that give a new cluster the log,
+/// the leader and the epoch of this state.
+fn growth_to(state: &State<'_>, cluster: &Bounds) -> Vec<Action> {
+    let image = &state.controller().image;
+    let brokers = || (1..=state.actors() as Node - 2).map(|n| state.broker(n));
+    let highest = |fact: fn(&BrokerView) -> u8| brokers().map(fact).max().unwrap_or(0);
+
+    let write = |value| match cluster.sends {
+        0 => Action::Produce { broker: 1, acks: *cluster.acks.last().unwrap_or(&Acks::All) },
+        _ => Action::Send { broker: 1, value },
+    };
+    let mut script: Vec<Action> = (1..=highest(leo)).map(write).collect();
+    if let to @ 1.. = highest(|broker| broker.log_start) {
+        script.push(Action::DeleteRecords { broker: 1, to });
+    }
+
+    // The leadership goes back and forth, until both the epoch and the leader are reached.
+    let leader = image.leader.unwrap_or(1);
+    let (mut leads, mut epoch) = (1, 0);
+    while leads != leader || epoch < image.leader_epoch {
+        leads = if leads == 1 { leader.max(2) } else { 1 };
+        epoch += 1;
+        script.push(Action::Move { to: leads });
+    }
+
+    if highest(|broker| broker.hw_checkpoint) > 0 {
+        script.push(Action::Checkpoint { broker: leader });
+    }
+    script
+}
+
+/// Takes the steps of a script that are enabled, and lets the cluster come to rest after each.
+fn calmly(system: &System, script: &[Action]) -> Vec<Action> {
+    let mut cursor = Cursor::new(system);
+    let mut way = Vec::new();
+    for action in script {
+        way.extend(cursor.take_if_enabled(*action, 0).map(|taken| taken.action));
+        way.extend(come_to_rest(&mut cursor, &mut Random::new(0, 0)));
+    }
+    way
 }
 
 /// Leaves out every step of a script that is not needed to get on the target.

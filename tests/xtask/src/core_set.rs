@@ -281,6 +281,11 @@ fn up_to_divergence(entry: &Entry, trace: Trace) -> Trace {
 
 /// Whether the faulty protocol deviates from the correct one on this path.
 fn distinguishes(path: &ClassifiedPath, entry: &Entry) -> bool {
+    // The paths have no safeguards, so they cannot show a fault in those.
+    if entry.protocol.rule_set().has_safeguards() {
+        return false;
+    }
+
     let correct = System::new(Protocol::plain(), path.bounds.clone());
     let faulty = System::new(entry.protocol.clone(), path.bounds.clone());
     let mut correct_state = correct.initial();

@@ -195,8 +195,8 @@ pub struct Searches {
     pub exhausted: u64,
     /// How many reached their limit.
     pub cut_off: u64,
-    /// How many did not begin, because no way led to their start, or the others had used up the
-    /// states.
+    /// How many did not begin, because they had no start, were too large, or the others had used up
+    /// the states.
     pub skipped: u64,
 }
 

@@ -42,15 +42,12 @@ impl Walks {
             return None;
         }
 
-        let Starts { among_bystanders, whole, missing } = self.starts_of_scenarios(walked, limits);
+        let Starts { among_bystanders, whole, further, missing } = self.starts(walked, limits);
         walked.searches = Searches { skipped: missing, ..Searches::default() };
         walked.bound = limits.reached();
 
-        let kinds = [
-            (among_bystanders, Checks::Safety),
-            (whole, self.checks),
-            (self.with_a_further_failure(&walked.leads), Checks::Safety),
-        ];
+        let kinds =
+            [(among_bystanders, Checks::Safety), (whole, self.checks), (further, Checks::Safety)];
         kinds
             .iter()
             .find_map(|(starts, checks)| self.search_each(starts, *checks, settled, limits, walked))

@@ -103,14 +103,13 @@ impl Lead {
         }
     }
 
-    /// Returns the bounds with this lead's failures and one more, for each kind. Returns none if
-    /// the searches of any two failures have those, or if they are too large for a search.
+    pub fn is_too_large_for_a_search(&self) -> bool {
+        self.failures() > 3 || self.scope.bounds.brokers > 3 || self.records() > 2
+    }
+
+    /// Returns the bounds with this lead's failures and one more, for each kind.
     pub fn with_a_further_failure(&self, ceiling: &Bounds) -> Vec<Bounds> {
         let own = &self.scope.bounds;
-        if !(2..=3).contains(&self.failures()) || own.brokers > 3 || self.records() > 2 {
-            return Vec::new();
-        }
-
         let records = (self.records() + 1).min(2).min(ceiling.records);
         let needed = Bounds { records, ..own.clone() }.with_budgets(|kind| match kind {
             // A cluster keeps its kind of producer, whose budget includes the first sends.
@@ -130,7 +129,7 @@ impl Lead {
         Budget::ALL.into_iter().filter_map(with_further).collect()
     }
 
-    fn failures(&self) -> u8 {
+    pub fn failures(&self) -> u8 {
         Budget::ALL.into_iter().map(|kind| self.used(kind)).sum()
     }
 

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use klog_model::broker::leo;
 use klog_trace::action::Node;
-use klog_trace::bounds::Bounds;
+use klog_trace::bounds::{Bounds, Interleaving};
 use klog_trace::{Acks, Action, BrokerView};
 use levelwise::walks::{Random, without_one, without_runs};
 
@@ -57,54 +57,77 @@ impl Start {
     }
 }
 
-/// The starts of the exposing scenarios.
+/// The starts of each kind of search.
 #[derive(Default)]
 pub struct Starts {
+    /// Exposing scenarios in a larger cluster.
     pub among_bystanders: Vec<Start>,
-    /// Those in which every broker plays.
+    /// Exposing scenarios in which every broker plays.
     pub whole: Vec<Start>,
-    /// How often a scenario got no start for a case that was met, because no batch left a lead.
+    /// The failures of a lead, and a further one.
+    pub further: Vec<Start>,
+    /// How often a case that was met got no start, because its lead is too large or it has none.
     pub missing: u64,
 }
 
 impl Walks {
     /// Leads each exposing scenario to each case, the largest first.
-    pub(super) fn starts_of_scenarios(&self, walked: &Walked, limits: &Limits) -> Starts {
+    pub(super) fn starts(&self, walked: &Walked, limits: &Limits) -> Starts {
         let mut starts = Starts::default();
         for case in (0..self.aim.cases.len()).rev() {
             for known in self.aim.exposing.iter().filter(|known| !self.covers(known, case)) {
-                let own = &known.scope.bounds;
-                let clusters = self.clusters_like(own).into_iter();
-                let first = clusters
-                    .take_while(|_| limits.reached().is_none())
-                    .find_map(|cluster| self.start(case, known, &cluster, &walked.leads));
-
-                let needs_others = self.aim.counts_brokers || first.is_none();
-                let healthy =
-                    if needs_others { self.healthy(case, known, &walked.leads) } else { vec![] };
-                if first.is_none() && healthy.is_empty() && walked.reach.met.contains(&case) {
+                let mut all = self.starts_of(case, known, &walked.leads, limits);
+                if all.is_empty() && walked.reach.met.contains(&case) {
                     starts.missing += 1;
                 }
-
-                let all: Vec<Start> = first.into_iter().chain(healthy).collect();
                 starts.whole.extend(all.first().map(Start::without_bystanders));
+
+                if known.scope.bounds.interleaving == Interleaving::Full {
+                    all = self.starts_of(case, &with_merged_steps(known), &walked.leads, limits);
+                }
                 starts.among_bystanders.extend(all.into_iter().filter(Start::has_bystanders));
             }
         }
 
         // Every scenario gets its small clusters before any gets a large one.
         starts.among_bystanders.sort_by_key(|start| start.scope.bounds.brokers);
+
+        self.add_further_failures(&walked.leads, &mut starts);
         starts
     }
 
-    /// Returns the initial state with the fewest failures that have led to each target, once for
-    /// each further kind of failure and each min ISR.
-    pub(super) fn with_a_further_failure(&self, leads: &[Lead]) -> Vec<Start> {
-        let Some(ceiling) = &self.aim.ceiling else { return Vec::new() };
-        let mut starts: Vec<Start> = Vec::new();
+    /// Returns the first start that a lead gives, and then the healthy ones that are needed.
+    fn starts_of(
+        &self,
+        case: usize,
+        known: &Exposing,
+        leads: &[Lead],
+        limits: &Limits,
+    ) -> Vec<Start> {
+        let clusters = self.clusters_like(&known.scope.bounds).into_iter();
+        let first = clusters
+            .take_while(|_| limits.reached().is_none())
+            .find_map(|cluster| self.start(case, known, &cluster, leads));
+
+        let needs_others = self.aim.counts_brokers || first.is_none();
+        let healthy = if needs_others { self.healthy(case, known, leads) } else { vec![] };
+        first.into_iter().chain(healthy).collect()
+    }
+
+    /// Adds the initial state with the fewest failures that have led to each target, once for each
+    /// further kind of failure and each min ISR.
+    fn add_further_failures(&self, leads: &[Lead], starts: &mut Starts) {
+        let Some(ceiling) = &self.aim.ceiling else { return };
 
         for target in BTreeSet::from_iter(leads.iter().map(|lead| lead.target)) {
-            let Some(lead) = leads::plainest(leads, target) else { continue };
+            // The searches of any two failures add one to a single failure.
+            let lead = leads::plainest(leads, target).filter(|lead| lead.failures() > 1);
+            let Some(lead) = lead else { continue };
+            if lead.is_too_large_for_a_search() {
+                starts.missing += 1;
+                continue;
+            }
+
             let players = lead.scope.bounds.brokers;
             let of_size = self.scopes.iter().filter(|scope| scope.bounds.brokers == players);
             let min_isrs = BTreeSet::from_iter(of_size.map(|scope| scope.bounds.min_isr));
@@ -113,13 +136,12 @@ impl Walks {
                 for &min_isr in &min_isrs {
                     let scope = lead.scope.rebounded(Bounds { min_isr, ..bounds.clone() });
                     let scope = Scope { wrong_disks: scope.wrong_disks.map(|_| 0), ..scope };
-                    if starts.iter().all(|known| known.scope != scope) {
-                        starts.push(Start { target, scope, way: Vec::new(), players });
+                    if starts.further.iter().all(|known| known.scope != scope) {
+                        starts.further.push(Start { target, scope, way: Vec::new(), players });
                     }
                 }
             }
         }
-        starts
     }
 
     /// Whether a scenario needs no later start for this case. If the case needs a number above 1,
@@ -246,6 +268,13 @@ impl Walks {
     }
 }
 
+/// With full interleaving a bystander's fetches never rest, so no other broker would get a turn.
+fn with_merged_steps(known: &Exposing) -> Exposing {
+    let mut known = known.clone();
+    known.scope.bounds.interleaving = Interleaving::Merged;
+    known
+}
+
 /// Returns the writes, the deletion, the moves and the checkpoint that give a new cluster the log,
 /// the leader and the epoch of this state.
 fn growth_to(state: &State<'_>, cluster: &Bounds) -> Vec<Action> {
@@ -314,4 +343,55 @@ fn follow_to_target(cursor: &mut Cursor<'_>, script: &[Action]) -> Option<Vec<Ac
         }
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use klog_model::Protocol;
+    use klog_model::fault::Fault;
+
+    use super::*;
+    use crate::scenario::by_name;
+    use crate::walks::aim::{Aim, Case};
+    use crate::walks::bystanders::search_among;
+    use crate::walks::tests::walks;
+
+    /// Returns walks that aim at one case of a rule that counts brokers, and their starts.
+    fn starts_after(path: Vec<Action>, bounds: Bounds) -> (Walks, Starts) {
+        let scope = Scope::from(bounds.clone());
+        let case = Case { rule: "joins", regions: vec![], example: String::new(), size: 2 };
+        let aim = Aim {
+            cases: [case].into(),
+            counts_brokers: true,
+            ceiling: Some(Bounds { brokers: 4, ..bounds.clone() }.with_budgets(|_| 9)),
+            exposing: vec![Exposing { scope: scope.clone(), brokers: bounds.brokers }],
+            ..Aim::default()
+        };
+        let walks = Walks { aim, ..walks(Protocol::klog_with(&[Fault::TruncateToHw]), 0) };
+
+        let leads = vec![Lead { target: Some(0), distance: 0, scope, path }];
+        let starts = walks.starts(&Walked { leads, ..Walked::default() }, &Limits::default());
+        (walks, starts)
+    }
+
+    #[test]
+    fn bystanders_leave_the_others_a_turn_under_full_interleaving() {
+        let bounds = by_name("one-crash").unwrap().bounds;
+        let (walks, starts) =
+            starts_after(vec![], Bounds { interleaving: Interleaving::Full, ..bounds });
+
+        let start = &starts.among_bystanders[0];
+        let system = walks.system(&walks.protocol, &start.scope).starting_after(&start.way);
+        let found = search_among(&system, start.players, None, &Limits::default());
+        assert!(found.figures.unique > 100, "{:?}", found.figures);
+    }
+
+    #[test]
+    fn a_case_with_too_many_failures_for_a_search_counts_as_missing() {
+        let bounds = by_name("one-crash").unwrap().bounds;
+        let after = |moves| starts_after(vec![Action::Move { to: 2 }; moves], bounds.clone()).1;
+
+        assert_eq!((after(3).further.is_empty(), after(3).missing), (false, 0));
+        assert_eq!((after(4).further.is_empty(), after(4).missing), (true, 1));
+    }
 }

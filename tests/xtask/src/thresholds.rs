@@ -89,7 +89,7 @@ pub fn run(args: &Args) -> u8 {
         args.seconds,
         count(Outcome::Doubtful),
     );
-    if false_passes == 0 { exit::OK } else { exit::UNEXPECTED }
+    if false_passes + count(Outcome::Doubtful) == 0 { exit::OK } else { exit::UNEXPECTED }
 }
 
 /// Draws the changes. Every rule that reads a size takes its turn.

@@ -175,7 +175,7 @@ pub struct Finding {
     pub scope: Scope,
     /// A short path to each goal.
     pub paths: Vec<(Goal, Vec<Action>)>,
-    /// If the first path ends in a cycle, the number of steps before that.
+    /// If the first path ends in a cycle, the first step of that cycle, counted from 1.
     pub round_from: Option<usize>,
 }
 

@@ -144,7 +144,7 @@ impl Walks {
         let hit = |goal| Some(Find::Hit { goals: 1 << number(system, goal), path: path_to(goal)? });
         self.goals(system).into_iter().find_map(hit).or_else(|| {
             let cycle = found.rounds.iter().find(|(goal, _)| *goal == LIVELOCK);
-            let round_from = cycle.map(|(_, stem)| way.len() + stem);
+            let round_from = cycle.map(|(_, stem)| way.len() + stem + 1);
             Some(Find::Livelock { path: path_to(LIVELOCK)?, round_from })
         })
     }
@@ -207,7 +207,17 @@ mod tests {
     #[test]
     fn a_livelock_is_reported_although_walks_cannot_see_one() {
         let bounds = by_name("one-crash").unwrap().bounds;
-        let (_, find) = search_without_joins(bounds, &[CAN_SETTLE, Goal::Lose(Progress::Served)]);
-        assert!(matches!(find, Some(Find::Livelock { .. })), "{find:?}");
+        let (system, find) =
+            search_without_joins(bounds, &[CAN_SETTLE, Goal::Lose(Progress::Served)]);
+        let Some(Find::Livelock { path, round_from: Some(first) }) = find else {
+            panic!("{find:?}")
+        };
+
+        // The steps from the first of the cycle on lead back to the state before them.
+        let after = |steps: &[Action]| {
+            steps.iter().fold(system.initial(), |state, step| system.successor(&state, *step)).row()
+        };
+        assert!(first <= path.len());
+        assert_eq!(after(&path[..first - 1]), after(&path));
     }
 }

@@ -7,8 +7,6 @@
 
 use std::hash::Hash;
 use std::ops::RangeInclusive;
-use std::sync::atomic::Ordering::Relaxed;
-use std::time::Instant;
 
 use indexmap::IndexSet;
 use klog_model::node::NodeState;
@@ -330,16 +328,9 @@ impl Operations for Parts<'_> {
         self.ranks[level][value as usize]
     }
 
-    #[expect(clippy::disallowed_methods, reason = "a search ends at its deadline")]
     fn must_stop(&mut self, bytes: u64) -> bool {
-        let limits = [
-            (Bound::Interruption, self.limits.interrupted.load(Relaxed)),
-            (Bound::Time, self.limits.deadline.is_some_and(|end| Instant::now() >= end)),
-            (Bound::Memory, bytes + self.bytes() > self.memory),
-        ];
-        let reached =
-            limits.into_iter().find_map(|(bound, is_reached)| is_reached.then_some(bound));
-        self.bound = self.bound.or(reached);
+        let is_full = bytes + self.bytes() > self.memory;
+        self.bound = self.bound.or(self.limits.reached()).or(is_full.then_some(Bound::Memory));
         self.bound.is_some()
     }
 }

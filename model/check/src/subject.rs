@@ -234,7 +234,9 @@ pub fn vacuity(run: &Report) -> Option<String> {
         reasons.push(format!("the rule `{rule}` is never asked here"));
     }
     if run.unreached.contains(&CHANGE) {
-        let describe = |unmet| format!("{}, but no walk reached such facts", would_act(unmet));
+        let remedy = "if they cannot occur, let the rule keep the unchanged answer for them";
+        let describe =
+            |unmet| format!("{}, but no walk reached such facts; {remedy}", would_act(unmet));
         reasons.extend(required_facts(run).next().map(describe));
     }
     if run.unreached.contains(&ANY_FAILURE) {

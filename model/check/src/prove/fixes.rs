@@ -6,6 +6,7 @@ use klog_model::proposed::ProposedFix;
 use klog_search::report::{Job, Report, run};
 use klog_search::scenario::by_name;
 use klog_search::{Checks, Files, Goal, Limits};
+use klog_trace::Safeguards;
 
 pub struct Gap {
     pub name: &'static str,
@@ -68,7 +69,8 @@ impl Gap {
     pub fn search(&self, is_fixed: bool, limits: &Limits) -> Vec<Report> {
         let Counterexample { scenario, goal, partner } = self.counterexample();
 
-        let mut protocol = kafka_without_gaps();
+        // Kafka lacks klog's safeguards, which would hide a gap.
+        let mut protocol = kafka_without_gaps().with_safeguards(Safeguards::Off);
         // Some gaps show only together with a second fault, which stays in either case.
         protocol.faults.extend(partner);
         // A proposed fix is applied on top of Kafka's rule. Any other fix leaves the faults out.

@@ -221,7 +221,7 @@ impl Limits {
             return Some(Bound::States);
         }
         // Reading the clock costs more than generating a state.
-        if !generated.is_multiple_of(1024) {
+        if generated % 1024 != 1 {
             return None;
         }
 

@@ -184,8 +184,8 @@ impl Line {
         }
         if !self.keeps_rejecting() {
             return Err(format!(
-                "this `{name}` rejects a message of an older epoch that it would accept later, \
-                 but the search drops such messages; let it keep rejecting them"
+                "this `{name}` first rejects a message of an older epoch that it would accept \
+                 later, but the search drops rejected messages; let it accept at once, or never"
             ));
         }
 

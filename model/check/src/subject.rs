@@ -191,14 +191,14 @@ pub fn require_action(runs: &mut [Report]) {
     // A rule that no search has asked is vacuous for that reason.
     let asked: Vec<&str> = runs.iter().flat_map(|run| run.asked.clone()).collect();
     for run in runs {
-        if required_facts(run).any(|unmet| asked.contains(&unmet.rule)) {
+        if unmet_facts(run).any(|unmet| asked.contains(&unmet.rule)) {
             run.unreached.push(CHANGE);
         }
     }
 }
 
-fn required_facts(run: &Report) -> impl Iterator<Item = &Unmet> {
-    run.walks.iter().flat_map(|figures| &figures.unmet).filter(|unmet| unmet.is_required)
+fn unmet_facts(run: &Report) -> impl Iterator<Item = &Unmet> {
+    run.walks.iter().flat_map(|figures| &figures.unmet)
 }
 
 /// Says for which facts a changed rule would act.
@@ -237,7 +237,7 @@ pub fn vacuity(run: &Report) -> Option<String> {
         let remedy = "if they cannot occur, let the rule keep the unchanged answer for them";
         let describe =
             |unmet| format!("{}, but no walk reached such facts; {remedy}", would_act(unmet));
-        reasons.extend(required_facts(run).next().map(describe));
+        reasons.extend(unmet_facts(run).next().map(describe));
     }
     if run.unreached.contains(&ANY_FAILURE) {
         reasons.push("no failure can happen here".into());

@@ -195,14 +195,9 @@ fn ladder() -> Vec<SuiteRun> {
     ]
 }
 
-/// Returns the faults that replace this rule and no other.
+/// Returns the faults that replace this rule, alone or with others.
 pub fn faults_of_rule(rule: &str) -> Vec<Fault> {
-    let replaces = |fault: &Fault| match fault.info().lines {
-        [(only, _)] => *only == rule,
-        // A custom rule that replaces the first of these also sets the second.
-        [(first, _), ("drops_uncomparable_log", _)] => *first == rule,
-        _ => false,
-    };
+    let replaces = |fault: &Fault| fault.info().lines.iter().any(|(name, _)| *name == rule);
     Fault::ALL.iter().copied().filter(replaces).collect()
 }
 

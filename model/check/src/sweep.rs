@@ -63,6 +63,14 @@ const WALKS: u64 = 30_000;
 /// The number of walks among the [likely stages](Sweep::likely_stages). No search follows so few.
 const FEW_WALKS: u64 = 3_000;
 
+/// The rules whose example fails only in another scenario than those of their faults.
+const CATCHING_THE_EXAMPLE: [(&str, &str); 4] = [
+    ("completion_error", "min-isr"),
+    ("drops_uncomparable_log", "retry-deletion"),
+    ("member_is_active", "shutdown"),
+    ("releases_request", "reassign-twice"),
+];
+
 /// The most records, and the highest budget, that the command line accepts.
 const MAX_BOUND: u8 = 20;
 
@@ -277,9 +285,9 @@ impl Sweep {
         let aim = difference::aim(&self.protocol, &unchanged, Some(ceiling(resize)));
         let aim = Aim { exposing, ..aim };
         // The searches from the initial state seldom reach a 3, and never a large case.
-        let count = match aim.cases.iter().max_by_key(|case| case.size) {
+        let count = match aim.cases.iter().max_by_key(|case| case.size()) {
             Some(case) if case.is_large() => 8 * count,
-            Some(case) if case.size > 2 => 4 * count,
+            Some(case) if case.size() > 2 => 4 * count,
             _ => count,
         };
         let walks = Walks {
@@ -296,9 +304,13 @@ impl Sweep {
         Some(Stage { size: 0, walks: Some(walks), ..Stage::named(walks::SCENARIO, scope) })
     }
 
-    /// Returns the scenarios that catch known faults in the changed rules, for walks to grow.
+    /// Returns the scenarios that catch known mistakes in the changed rules, for walks to grow.
     fn exposing(&self, resize: &Resize<'_>, wrong_disks: Option<u8>) -> Vec<Exposing> {
-        let names: BTreeSet<&str> = self.catching().iter().map(|run| run.scenario).collect();
+        let mut names: BTreeSet<&str> = self.catching().iter().map(|run| run.scenario).collect();
+        let replaced = self.protocol.replaced_rules();
+        let of_examples = CATCHING_THE_EXAMPLE.iter().filter(|(rule, _)| replaced.contains(rule));
+        names.extend(of_examples.map(|(_, scenario)| scenario));
+
         let scenarios = names.into_iter().filter_map(scenario::by_name);
         let resize_scope = |scope: Scope| {
             let bounds = resized(&scope.bounds, resize);

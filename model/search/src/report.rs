@@ -381,8 +381,6 @@ pub struct Unmet {
     pub rule: &'static str,
     /// The smallest such facts, as in `leo = 30, hw = 0`.
     pub facts: String,
-    /// Whether a pass requires them. It does if they are large, or if the rule never acted.
-    pub is_required: bool,
 }
 
 /// The comparison of two searches with different fingerprint seeds.

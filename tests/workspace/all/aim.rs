@@ -113,6 +113,16 @@ fn a_rare_order_of_steps_is_found_among_bystanders_if_the_rule_counts_brokers() 
     }
 }
 
+/// No known fault has this rule alone, and walks miss its violation even within the right bounds.
+#[test]
+#[ignore = "slow"]
+fn a_rule_without_a_fault_of_its_own_is_searched_in_the_scenario_of_its_example() {
+    for condition in ["hw != 1", "not (id = 1 and hw = 2)"] {
+        let run = walked(&format!("drops_uncomparable_log: {condition}"), 2);
+        assert!(run.violated().next().is_some(), "{condition}: {:?}", figures(&run));
+    }
+}
+
 #[test]
 #[ignore = "slow"]
 fn a_pass_counts_the_searches_that_were_exhausted_and_cut_off() {
@@ -160,11 +170,16 @@ fn threads_do_not_affect_where_the_leads_go() {
 
 #[test]
 #[ignore = "slow"]
-fn a_large_case_that_no_walk_reaches_is_vacuous_even_if_another_acts() {
-    let run = walked("follower_hw: if leo > 99 then 0 else min(answered, leo)", 2);
-    assert!(figures(&run).acted > Some(0));
-    let reason = subject::vacuity(&run).unwrap();
-    assert!(reason.contains("leo = 100, but no walk reached such facts"), "{reason}");
+fn a_case_that_no_walk_reaches_is_vacuous_even_if_another_acts() {
+    for (rule, facts) in [
+        ("follower_hw: if leo > 99 then 0 else min(answered, leo)", "leo = 100"),
+        ("follower_hw: if is_leader then 0 else min(answered, leo)", "is_leader = true"),
+    ] {
+        let run = walked(rule, 2);
+        assert!(figures(&run).acted > Some(0));
+        let reason = subject::vacuity(&run).unwrap();
+        assert!(reason.contains(facts) && reason.contains("no walk reached"), "{reason}");
+    }
 }
 
 #[test]

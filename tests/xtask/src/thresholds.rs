@@ -162,9 +162,7 @@ fn judge(change: &Change, args: &Args) -> (Outcome, String) {
     }
 
     let figures = runs.iter().find_map(|run| run.walks.as_ref());
-    if let Some(unmet) = figures.and_then(|figures| figures.unmet.first())
-        && unmet.is_required
-    {
+    if let Some(unmet) = figures.and_then(|figures| figures.unmet.first()) {
         return (Outcome::Vacuous, unmet.facts.clone());
     }
     if let Some(reason) = runs.iter().find_map(subject::vacuity) {
@@ -182,7 +180,9 @@ fn judge(change: &Change, args: &Args) -> (Outcome, String) {
     }
 
     let everywhere = sweep_of(&change.wrong);
-    if let Some(id) = search(&everywhere, everywhere.likely_stages()).iter().find_map(finding) {
+    let mut stages = everywhere.stages(&|bounds| bounds, None);
+    stages.retain(|stage| !stage.is_large());
+    if let Some(id) = search(&everywhere, stages).iter().find_map(finding) {
         return (Outcome::Doubtful, id.into());
     }
     let acted = figures.and_then(|figures| figures.acted).unwrap_or(0);

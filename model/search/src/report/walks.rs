@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use crate::job::{self, Job};
 use crate::system::scope::Scope;
-use crate::walks::aim::{Aim, Case};
+use crate::walks::aim::Aim;
 use crate::walks::{Finding, Reach, Walked, Walks, can_reach, needed_by};
 use crate::{Goal, Limits, Statistics};
 use klog_trace::ActionKind;
@@ -126,20 +126,11 @@ fn figures(walks: &Walks, walked: &Walked, used: &[Scope]) -> WalkFigures {
     }
 }
 
-/// Lists the cases that have not occurred, with the required ones first.
+/// Lists the cases that have not occurred.
 fn unmet(aim: &Aim, reach: &Reach) -> Vec<Unmet> {
-    let has_acted = |rule| reach.met.iter().any(|number| aim.cases[*number].rule == rule);
-    let describe = |(_, case): (usize, &Case)| Unmet {
-        rule: case.rule,
-        facts: case.example.clone(),
-        is_required: case.is_large() || !has_acted(case.rule),
-    };
-
     let cases = aim.cases.iter().enumerate();
-    let mut unmet: Vec<Unmet> =
-        cases.filter(|(number, _)| !reach.met.contains(number)).map(describe).collect();
-    unmet.sort_by_key(|case| !case.is_required);
-    unmet
+    let unmet = cases.filter(|(number, _)| !reach.met.contains(number));
+    unmet.map(|(_, case)| Unmet { rule: case.rule, facts: case.example.clone() }).collect()
 }
 
 /// Whether these are walks that were all taken, found nothing, and are not vacuous.

@@ -3,6 +3,7 @@
 //! A changed rule *acts* when it gives another answer than the unchanged one. A [`Case`] is one way
 //! in which it can do so. Each batch has one case as its *target*.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -69,14 +70,19 @@ pub struct Case {
     pub regions: Vec<Vec<Sum>>,
     /// Names the smallest of those facts.
     pub example: String,
-    /// The highest number among those.
-    pub size: i64,
+    /// The numbers among those.
+    pub numbers: BTreeSet<i64>,
 }
 
 impl Case {
+    /// The highest number among its smallest facts.
+    pub fn size(&self) -> i64 {
+        self.numbers.last().copied().unwrap_or(0)
+    }
+
     /// Whether even its smallest facts are larger than those that every kind of walk has.
     pub fn is_large(&self) -> bool {
-        self.size > LARGEST_SMALL
+        self.size() > LARGEST_SMALL
     }
 
     /// How far these facts are from the case. `acts` says whether the rule acts for them.

@@ -7,6 +7,9 @@
 //! cluster in which it acts. Then the scenario begins in *healthy* clusters of each size, which get
 //! the lead's records and epochs without its failures. They have [bystanders](super::bystanders).
 //!
+//! A rule may act only while a fact equals a number, which the lead has passed by the time it comes
+//! to rest. So a healthy cluster also begins with each number of records that the case names.
+//!
 //! A change may need so many failures to act that the searches of any two end there. So those
 //! failures are also combined with each further one.
 
@@ -57,6 +60,14 @@ impl Start {
     }
 }
 
+/// How much of a lead's cluster a healthy one gets.
+#[derive(Clone, Copy)]
+enum Growth {
+    Whole,
+    FewerRecords(u8),
+    OnlyRecords(u8),
+}
+
 /// The starts of each kind of search.
 #[derive(Default)]
 pub struct Starts {
@@ -75,17 +86,20 @@ impl Walks {
     pub(super) fn starts(&self, walked: &Walked, limits: &Limits) -> Starts {
         let mut starts = Starts::default();
         for case in (0..self.aim.cases.len()).rev() {
-            for known in self.aim.exposing.iter().filter(|known| !self.covers(known, case)) {
+            for known in &self.aim.exposing {
                 let mut all = self.starts_of(case, known, &walked.leads, limits);
-                if all.is_empty() && walked.reach.met.contains(&case) {
+                if all.first().is_some_and(Vec::is_empty) && walked.reach.met.contains(&case) {
                     starts.missing += 1;
                 }
-                starts.whole.extend(all.first().map(Start::without_bystanders));
+                let smallest = all.iter().filter_map(|clusters| clusters.first());
+                starts.whole.extend(smallest.map(Start::without_bystanders));
 
                 if known.scope.bounds.interleaving == Interleaving::Full {
                     all = self.starts_of(case, &with_merged_steps(known), &walked.leads, limits);
                 }
-                starts.among_bystanders.extend(all.into_iter().filter(Start::has_bystanders));
+                starts
+                    .among_bystanders
+                    .extend(all.into_iter().flatten().filter(Start::has_bystanders));
             }
         }
 
@@ -96,22 +110,33 @@ impl Walks {
         starts
     }
 
-    /// Returns the first start that a lead gives, and then the healthy ones that are needed.
+    /// Returns the starts with the lead's records, and then those with fewer. Each list begins with
+    /// its smallest cluster.
     fn starts_of(
         &self,
         case: usize,
         known: &Exposing,
         leads: &[Lead],
         limits: &Limits,
-    ) -> Vec<Start> {
+    ) -> Vec<Vec<Start>> {
+        let healthy = |growth| self.healthy(case, known, leads, growth);
+        let named = self.aim.cases[case].numbers.iter().filter_map(|n| u8::try_from(*n).ok());
+        let growths = named.flat_map(|n| [Growth::OnlyRecords(n), Growth::FewerRecords(n)]);
+        let mut with_fewer: Vec<Vec<Start>> = growths.map(healthy).collect();
+        with_fewer.retain(|starts| !starts.is_empty());
+        with_fewer.dedup_by(|one, other| one[0].way == other[0].way);
+        if self.covers(known, case) {
+            return with_fewer;
+        }
+
         let clusters = self.clusters_like(&known.scope.bounds).into_iter();
         let first = clusters
             .take_while(|_| limits.reached().is_none())
             .find_map(|cluster| self.start(case, known, &cluster, leads));
 
         let needs_others = self.aim.counts_brokers || first.is_none();
-        let healthy = if needs_others { self.healthy(case, known, leads) } else { vec![] };
-        first.into_iter().chain(healthy).collect()
+        let others = if needs_others { healthy(Growth::Whole) } else { vec![] };
+        [first.into_iter().chain(others).collect()].into_iter().chain(with_fewer).collect()
     }
 
     /// Adds the initial state with the fewest failures that have led to each target, once for each
@@ -144,10 +169,10 @@ impl Walks {
         }
     }
 
-    /// Whether a scenario needs no later start for this case. If the case needs a number above 1,
+    /// Whether a scenario needs no lead to this case. If the case needs a number above 1,
     /// the scenario may meet it only when its records and failures are used up.
     fn covers(&self, known: &Exposing, case: usize) -> bool {
-        let is_small = self.aim.cases[case].size <= 1 && !self.aim.counts_brokers;
+        let is_small = self.aim.cases[case].size() <= 1 && !self.aim.counts_brokers;
         is_small
             && known.scope.bounds.brokers <= known.brokers
             && self.is_met_within(case, &known.scope)
@@ -196,7 +221,7 @@ impl Walks {
     }
 
     /// Returns a healthy start in each cluster that has enough brokers for the case.
-    fn healthy(&self, case: usize, known: &Exposing, leads: &[Lead]) -> Vec<Start> {
+    fn healthy(&self, case: usize, known: &Exposing, leads: &[Lead], growth: Growth) -> Vec<Start> {
         let meeting = leads.iter().filter(|lead| lead.meets(case));
         let lead = meeting.min_by_key(|lead| (lead.scope.bounds.brokers, lead.path.len()));
         let Some((lead, ceiling)) = lead.zip(self.aim.ceiling.as_ref()) else { return Vec::new() };
@@ -204,8 +229,17 @@ impl Walks {
         let system = self.aiming_at(case, &lead.scope);
         let mut cursor = Cursor::new(&system);
         follow_to_target(&mut cursor, &lead.path);
+        let longest = highest(cursor.here(), leo);
         let own = &known.scope.bounds;
-        let growth = Lead { path: growth_to(cursor.here(), own), ..lead.clone() };
+        let path = match growth {
+            Growth::Whole => growth_to(cursor.here(), longest, own),
+            Growth::FewerRecords(n) if (1..longest).contains(&n) => {
+                growth_to(cursor.here(), n, own)
+            }
+            Growth::OnlyRecords(n) if (1..=longest).contains(&n) => writes(n, own),
+            _ => return Vec::new(),
+        };
+        let growth = Lead { path, ..lead.clone() };
 
         let start_in = |cluster: Bounds| {
             let scope = known.scope.rebounded(growth.before(&cluster, ceiling));
@@ -275,20 +309,17 @@ fn with_merged_steps(known: &Exposing) -> Exposing {
     known
 }
 
-/// Returns the writes, the deletion, the moves and the checkpoint that give a new cluster the log,
-/// the leader and the epoch of this state.
-fn growth_to(state: &State<'_>, cluster: &Bounds) -> Vec<Action> {
+/// Returns the writes, the deletion, the moves and the checkpoint that give a new cluster the
+/// leader, the epoch and the first records of this state.
+fn growth_to(state: &State<'_>, records: u8, cluster: &Bounds) -> Vec<Action> {
     let image = &state.controller().image;
-    let brokers = || (1..=state.actors() as Node - 2).map(|n| state.broker(n));
-    let highest = |fact: fn(&BrokerView) -> u8| brokers().map(fact).max().unwrap_or(0);
+    let log_start = highest(state, |broker| broker.log_start).min(records);
 
-    let write = |value| match cluster.sends {
-        0 => Action::Produce { broker: 1, acks: *cluster.acks.last().unwrap_or(&Acks::All) },
-        _ => Action::Send { broker: 1, value },
-    };
-    let mut script: Vec<Action> = (1..=highest(leo)).map(write).collect();
-    if let to @ 1.. = highest(|broker| broker.log_start) {
-        script.push(Action::DeleteRecords { broker: 1, to });
+    // An idempotent producer can go on only if its last record is left.
+    let keeps_one = cluster.sends > 0 && log_start == records && records > 0;
+    let mut script = writes(records + u8::from(keeps_one), cluster);
+    if log_start > 0 {
+        script.push(Action::DeleteRecords { broker: 1, to: log_start });
     }
 
     // The leadership goes back and forth, until both the epoch and the leader are reached.
@@ -300,10 +331,23 @@ fn growth_to(state: &State<'_>, cluster: &Bounds) -> Vec<Action> {
         script.push(Action::Move { to: leads });
     }
 
-    if highest(|broker| broker.hw_checkpoint) > 0 {
+    if highest(state, |broker| broker.hw_checkpoint) > 0 {
         script.push(Action::Checkpoint { broker: leader });
     }
     script
+}
+
+fn writes(records: u8, cluster: &Bounds) -> Vec<Action> {
+    let write = |value| match cluster.sends {
+        0 => Action::Produce { broker: 1, acks: *cluster.acks.last().unwrap_or(&Acks::All) },
+        _ => Action::Send { broker: 1, value },
+    };
+    (1..=records).map(write).collect()
+}
+
+fn highest(state: &State<'_>, fact: fn(&BrokerView) -> u8) -> u8 {
+    let brokers = (1..=state.actors() as Node - 2).map(|n| state.broker(n));
+    brokers.map(fact).max().unwrap_or(0)
 }
 
 /// Takes the steps of a script that are enabled, and lets the cluster come to rest after each.
@@ -359,7 +403,8 @@ mod tests {
     /// Returns walks that aim at one case of a rule that counts brokers, and their starts.
     fn starts_after(path: Vec<Action>, bounds: Bounds) -> (Walks, Starts) {
         let scope = Scope::from(bounds.clone());
-        let case = Case { rule: "joins", regions: vec![], example: String::new(), size: 2 };
+        let case =
+            Case { rule: "joins", regions: vec![], example: String::new(), numbers: [2].into() };
         let aim = Aim {
             cases: [case].into(),
             counts_brokers: true,

@@ -401,7 +401,7 @@ mod tests {
     use crate::walks::tests::walks;
 
     /// Returns walks that aim at one case of a rule that counts brokers, and their starts.
-    fn starts_after(path: Vec<Action>, bounds: Bounds) -> (Walks, Starts) {
+    fn starts_after(path: Vec<Action>, bounds: &Bounds) -> (Walks, Starts) {
         let scope = Scope::from(bounds.clone());
         let case =
             Case { rule: "joins", regions: vec![], example: String::new(), numbers: [2].into() };
@@ -423,7 +423,7 @@ mod tests {
     fn bystanders_leave_the_others_a_turn_under_full_interleaving() {
         let bounds = by_name("one-crash").unwrap().bounds;
         let (walks, starts) =
-            starts_after(vec![], Bounds { interleaving: Interleaving::Full, ..bounds });
+            starts_after(vec![], &Bounds { interleaving: Interleaving::Full, ..bounds });
 
         let start = &starts.among_bystanders[0];
         let system = walks.system(&walks.protocol, &start.scope).starting_after(&start.way);
@@ -434,7 +434,7 @@ mod tests {
     #[test]
     fn a_case_with_too_many_failures_for_a_search_counts_as_missing() {
         let bounds = by_name("one-crash").unwrap().bounds;
-        let after = |moves| starts_after(vec![Action::Move { to: 2 }; moves], bounds.clone()).1;
+        let after = |moves| starts_after(vec![Action::Move { to: 2 }; moves], &bounds).1;
 
         assert_eq!((after(3).further.is_empty(), after(3).missing), (false, 0));
         assert_eq!((after(4).further.is_empty(), after(4).missing), (true, 1));

@@ -269,10 +269,11 @@ impl Sweep {
         let drawn = Sizes::BESIDE_SEARCHES.draw(0, resize, &[wrong_disks]);
         // A third of the clusters have the failures that expose the known faults of these rules.
         // They replace no drawn one, because the sizes take turns, and some would never come up.
-        let mut exposing = self.exposing(resize, wrong_disks);
+        let [mut exposing, of_examples] = self.exposing(resize, wrong_disks);
         let mut known = exposing.iter().map(|known| &known.scope).cycle();
         let pairs = drawn.chunks(2).flat_map(|pair| pair.iter().chain(known.next()));
         let mut scopes: Vec<Scope> = pairs.cloned().collect();
+        exposing.extend(of_examples);
         scopes.retain(|scope| subject::missing_flag(self.only, &self.protocol, scope).is_none());
         // Without the ELR, a power loss breaks the guarantee under any rules.
         let all_scopes = scopes.iter_mut().chain(exposing.iter_mut().map(|known| &mut known.scope));
@@ -304,25 +305,29 @@ impl Sweep {
         Some(Stage { size: 0, walks: Some(walks), ..Stage::named(walks::SCENARIO, scope) })
     }
 
-    /// Returns the scenarios that catch known mistakes in the changed rules, for walks to grow.
-    fn exposing(&self, resize: &Resize<'_>, wrong_disks: Option<u8>) -> Vec<Exposing> {
-        let mut names: BTreeSet<&str> = self.catching().iter().map(|run| run.scenario).collect();
+    /// Returns the scenarios that catch known faults in the changed rules, and then the further
+    /// ones that catch their examples.
+    fn exposing(&self, resize: &Resize<'_>, wrong_disks: Option<u8>) -> [Vec<Exposing>; 2] {
+        let of_faults: BTreeSet<&str> = self.catching().iter().map(|run| run.scenario).collect();
         let replaced = self.protocol.replaced_rules();
-        let of_examples = CATCHING_THE_EXAMPLE.iter().filter(|(rule, _)| replaced.contains(rule));
-        names.extend(of_examples.map(|(_, scenario)| scenario));
+        let further = CATCHING_THE_EXAMPLE
+            .iter()
+            .filter(|(rule, name)| replaced.contains(rule) && !of_faults.contains(name));
+        let of_examples = further.map(|(_, name)| *name).collect();
 
-        let scenarios = names.into_iter().filter_map(scenario::by_name);
         let resize_scope = |scope: Scope| {
             let bounds = resized(&scope.bounds, resize);
             let failures = Budget::ALL.into_iter().map(|kind| bounds.budget(kind)).sum();
             let wrong_disks = wrong_disks.or(scope.wrong_disks);
             Scope { bounds, failures: Some(failures), wrong_disks, ..scope }
         };
-        let all = scenarios.map(|scenario| Exposing {
-            scope: resize_scope(scenario.scope()),
-            brokers: scenario.bounds.brokers,
-        });
-        all.filter(|known| known.scope.bounds.spares < known.scope.bounds.brokers).collect()
+        [of_faults, of_examples].map(|names| {
+            let all = names.into_iter().filter_map(scenario::by_name).map(|scenario| Exposing {
+                scope: resize_scope(scenario.scope()),
+                brokers: scenario.bounds.brokers,
+            });
+            all.filter(|known| known.scope.bounds.spares < known.scope.bounds.brokers).collect()
+        })
     }
 
     /// Returns the scenarios that [`Self::stages`] has only without the user's sizes and settings.

@@ -6,6 +6,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use klog_trace::Action;
 use klog_trace::ActionKind;
@@ -216,17 +217,21 @@ impl Search {
 
 impl Limits {
     /// Returns a limit that has been reached, if there is one.
+    #[expect(clippy::disallowed_methods, reason = "a search ends at its deadline")]
     fn reached_after(&self, generated: u64) -> Option<Bound> {
-        if self.states.is_some_and(|limit| generated > limit) {
-            return Some(Bound::States);
-        }
         // Reading the clock costs more than generating a state.
-        if generated % 1024 != 1 {
-            return None;
+        let read_clock = generated.is_multiple_of(1024);
+        if self.interrupted.load(Relaxed) {
+            Some(Bound::Interruption)
+        } else if self.states.is_some_and(|limit| generated > limit) {
+            Some(Bound::States)
+        } else if read_clock && self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+            Some(Bound::Time)
+        } else if read_clock && self.memory.is_some_and(|limit| rss_bytes() > limit) {
+            Some(Bound::Memory)
+        } else {
+            None
         }
-
-        let is_full = self.memory.is_some_and(|limit| rss_bytes() > limit);
-        self.reached().or(is_full.then_some(Bound::Memory))
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use klog_check::cli::exit;
+use klog_check::refusal;
 use klog_harness::cli::shared::{complain, faults};
 use klog_model::Protocol;
 use klog_model::actor_model::{Host, model};
@@ -151,7 +152,8 @@ fn compare(fault: Fault, differences: &Mutex<BTreeSet<String>>) -> Comparison {
 /// Compares these faults, and prints the totals. Fails if the checkers disagree on any.
 fn compare_all(faults: &[Fault]) -> u8 {
     let differences = Mutex::default();
-    let results: Vec<_> = faults.par_iter().map(|fault| compare(*fault, &differences)).collect();
+    let compare_each = || faults.par_iter().map(|fault| compare(*fault, &differences)).collect();
+    let results: Vec<_> = refusal::guard(compare_each).expect("an endless search ends as bounded");
     let names_with = |wanted| {
         let pairs = faults.iter().zip(&results).filter(|(_, result)| **result == wanted);
         pairs.map(|(fault, _)| fault.info().name).collect::<Vec<_>>()

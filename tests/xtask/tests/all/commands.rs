@@ -72,6 +72,8 @@ fn both_engines_agree_on_every_fault_that_stateright_can_express() {
     let numbers: Vec<usize> = ran.out.split_whitespace().flat_map(str::parse).collect();
     let [agreed, faults, violating, ..] = numbers[..] else { panic!("{}", ran.out) };
     assert_eq!(faults, Fault::ALL.len());
-    // Four faults cannot be expressed, and one has no finite state space.
-    assert!(agreed + 5 >= faults && violating >= 19, "{}", ran.out);
+    // Four faults cannot be expressed, and these two have no finite state space.
+    let endless = "alter-partition-unchecked-partition-epoch, join-isr-at-hw-while-fenced\n";
+    assert!(ran.out.ends_with(endless), "{}", ran.out);
+    assert!(agreed + 6 == faults && violating >= 19, "{}", ran.out);
 }

@@ -10,6 +10,9 @@ use klog_trace::{BrokerView, ClientResponse};
 use crate::broker::{self, follower, leader};
 use crate::node::{Client, Event, NodeActor, Outbox};
 
+/// The most batches that an idempotent producer has in flight (rule A8).
+pub const IN_FLIGHT: u8 = 5;
+
 /// The actors of a scenario with [two producers].
 ///
 /// [two producers]: klog_trace::bounds::Bounds::has_two_producers
@@ -75,8 +78,12 @@ impl TwoProducers<'_> {
 
 /// Returns the highest value that the idempotent producer sends to this leader. A leader that has
 /// no state for the producer, and lacks the start of the log, may accept any sequence. Such a
-/// leader is sent only the first batch.
+/// leader is sent only the first batch, and none if that may be too old to be still in flight.
 pub fn last_to_send(leader: &BrokerView, batches: u8) -> u8 {
     let knows_producer = leader.log.iter().any(|record| (1..=batches).contains(&record.value));
-    if knows_producer || leader.log_start == 0 { batches } else { batches.min(1) }
+    match batches {
+        _ if knows_producer || leader.log_start == 0 => batches,
+        1..=IN_FLIGHT => 1,
+        _ => 0,
+    }
 }

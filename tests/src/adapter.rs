@@ -56,6 +56,7 @@ pub use clients::PollResult;
 use environment::{Alive, Budget, Time};
 use network::{Channel, Network, SharedMessage};
 pub use network::{FrameId, InFlightMessage};
+pub(crate) use observe::with_old_batches;
 use sharing::{ControllerCache, Shared};
 pub use sharing::{FingerprintScope, Memo};
 pub use sharing::{Pool, fingerprint};

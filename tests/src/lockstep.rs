@@ -15,7 +15,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
-use crate::adapter::{AdapterError, Cluster, FingerprintScope, Memo, Pool, StepOutput};
+use crate::adapter::{
+    AdapterError, Cluster, FingerprintScope, Memo, Pool, StepOutput, with_old_batches,
+};
 use crate::replay::{Failure, FailureKind};
 use klog::storage::disk::MemDisk;
 use klog_search::bfs::Bfs;
@@ -386,7 +388,8 @@ pub fn agrees(
     let brokers_agree = (1..=system.bounds.brokers).all(|broker| {
         let expected = outcome.row.broker(broker);
         if cluster.may_have_changed(broker) {
-            cluster.view(broker).is_ok_and(|view| *view == *expected)
+            let found = cluster.view(broker);
+            found.is_ok_and(|view| *with_old_batches(&view, expected, &system.bounds) == *expected)
         } else {
             // The real broker is as it was, so the model's must be too.
             before.broker(broker) == expected

@@ -10,6 +10,8 @@
 
 mod report;
 
+use std::borrow::Cow;
+
 use klog::storage::disk::MemDisk;
 use klog_model::controller::update_last_known_elr;
 use klog_trace::action::Node as Id;
@@ -24,7 +26,7 @@ use klog_trace::{
 };
 use serde::Serialize;
 
-use crate::adapter::{AdapterError, Cluster, IdleSource, StepOutput, Storage};
+use crate::adapter::{AdapterError, Cluster, IdleSource, StepOutput, Storage, with_old_batches};
 pub use report::{Failure, FailureKind, Mismatch, NodeDifference};
 
 /// When to check that a message discarded as stale has no effect.
@@ -246,6 +248,11 @@ impl<'t, D: Storage> Run<'t, D> {
 
         for (&id, view) in &step.brokers {
             self.expected[usize::from(id) - 1] = view;
+        }
+        for (found, expected) in self.observed.brokers.iter_mut().zip(&self.expected) {
+            if let Cow::Owned(view) = with_old_batches(found, expected, &self.trace.header.bounds) {
+                *found = view;
+            }
         }
         if let Some(view) = &step.controller {
             self.expect_controller(view);

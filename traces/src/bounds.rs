@@ -153,11 +153,10 @@ impl Bounds {
     }
 
     /// Whether the scenario combines retries with deletions. A second producer then writes one more
-    /// value, so that logs can diverge. This requires that all producers use acks=all, and that
-    /// there are at most five batches, which is as many as a broker remembers.
+    /// value, so that logs can diverge. This requires that all producers use acks=all.
     #[inline]
     pub fn has_two_producers(&self) -> bool {
-        self.sends > 0 && self.deletions > 0 && self.records <= 5 && self.acks == [Acks::All]
+        self.sends > 0 && self.deletions > 0 && self.acks == [Acks::All]
     }
 
     /// How many records come from producers that are not idempotent.

@@ -54,9 +54,7 @@ pub fn validate(scope: &Scope) -> Result<(), String> {
 fn validate_clock(bounds: &Bounds) -> Result<(), String> {
     let Some(budget) = bounds.never_spent().next() else { return Ok(()) };
     if budget == Budget::Deletions {
-        return Err("retries with deletions require --acks all and at most 5 records; \
-                    use these, or use --sends 0"
-            .into());
+        return Err("retries with deletions require --acks all; use that, or use --sends 0".into());
     }
     let (clock, remedy) = match bounds.clock {
         Clock::Slow => ("a slow", "add --clock exact"),

@@ -120,11 +120,7 @@ fn the_clocks_exclude_two_pairs() {
     let lag = Budget::LagChecks;
     let pairs = [[lag, Budget::ClockJumps], [lag, Budget::ClockSetbacks]];
     assert_eq!(never_together(&scopes_for_any(2, &cluster(2))), pairs);
-    let retried = never_together(&scopes_for_any(2, &cluster(6)));
-    assert!(
-        retried.contains(&[Budget::Deletions, Budget::Sends]),
-        "a broker remembers five batches"
-    );
+    assert_eq!(never_together(&scopes_for_any(2, &cluster(6))), pairs);
 }
 
 #[test]

@@ -24,8 +24,10 @@ use klog::storage::disk::Disk;
 use klog::storage::log::{batch, checkpoint};
 use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
 use klog::wire::{self, CorrelationId, DecodeError};
+use klog_model::producers::IN_FLIGHT;
 use klog_trace::action::Node as Id;
 use klog_trace::assignment::Assignment;
+use klog_trace::bounds::Bounds;
 use klog_trace::checks::{Checks, Dispute, Grounds, History};
 use klog_trace::message::{Image, Member};
 use klog_trace::view::{self, BrokerState as State, PendingFlush, Session};
@@ -174,6 +176,36 @@ fn log<D: Disk>(node: &Node<D>) -> Result<Vec<Record>, AdapterError> {
         Some(error) => Err(error),
         None => Ok(records),
     }
+}
+
+/// Gives a view the model's values for the deleted batches that are too old for a retry (rule A8).
+/// The model's producer snapshot keeps those, and a real one may drop them at any time.
+pub fn with_old_batches<'a>(
+    found: &'a BrokerView,
+    expected: &BrokerView,
+    bounds: &Bounds,
+) -> Cow<'a, BrokerView> {
+    let mut view = Cow::Borrowed(found);
+    if !bounds.has_two_producers() {
+        return view;
+    }
+
+    let values = expected.log.iter().map(|record| record.value);
+    let newest = values.filter(|value| *value <= bounds.records).max().unwrap_or(0);
+    let old = 1..=newest.saturating_sub(IN_FLIGHT);
+
+    for (offset, record) in (0..found.log_start).zip(&expected.log) {
+        if old.contains(&record.value) && found.log[usize::from(offset)] == Record::DELETED {
+            let view = view.to_mut();
+            view.log[usize::from(offset)].value = record.value;
+
+            // The value of a delayed retry is read from the log.
+            for retry in view.waiting.iter_mut().filter(|retry| retry.offset == offset) {
+                retry.value = record.value;
+            }
+        }
+    }
+    view
 }
 
 /// The checkpointed high watermark; 0 if there is none.

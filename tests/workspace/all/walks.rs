@@ -16,7 +16,7 @@ use klog_proof::tie::tie;
 use klog_search::record::{Purpose, record, start_of};
 use klog_search::system::state::{State, StateExt as _};
 use klog_search::system::{Outcome, System};
-use klog_search::walks::wander;
+use klog_search::walks::{wander, wander_on};
 use klog_trace::ActionKind;
 use klog_trace::bounds::{Bounds, Clock, Elr, Interleaving, Metadata, Unclean};
 use klog_trace::property::violations;
@@ -287,6 +287,29 @@ fn the_code_does_what_the_model_does_wherever_it_walks() {
         replayed(&Protocol::klog(), all_bounds(), 200, StaleCheck::Once);
     assert!(steps > 100_000, "{steps} steps");
     assert_eq!(diverged, 0);
+}
+
+/// A broker remembers five batches of a producer, and the model keeps all that were deleted.
+#[test]
+#[ignore = "slow"]
+fn the_code_retries_as_the_model_does_after_deletions_in_a_long_log() {
+    let idempotent = Bounds { records: 9, sends: 20, acks: vec![Acks::All], ..Bounds::NOTHING };
+    let failures = Bounds { deletions: 4, moves: 3, crashes: 2, lag_checks: 2, ..idempotent };
+    let system = System::new(Protocol::klog(), failures);
+    let script: Vec<Action> = (1..=7).map(|value| Action::Send { broker: 1, value }).collect();
+
+    let mut retries = 0;
+    for seed in 0..1_000 {
+        let path = wander_on(&system, &script, seed, 150);
+        let trace = recorded(&system, &path);
+        if let Err(failure) = replay_on::<MemDisk>(&trace, StaleCheck::Once) {
+            panic!("{}", describe(&trace, seed, &failure));
+        }
+
+        let later = path.iter().skip_while(|step| !matches!(step, Action::DeleteRecords { .. }));
+        retries += later.filter(|step| matches!(step, Action::Send { value: ..=7, .. })).count();
+    }
+    assert!(retries > 500, "{retries}");
 }
 
 #[test]

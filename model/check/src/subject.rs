@@ -199,9 +199,12 @@ fn unmet_facts(run: &Report) -> impl Iterator<Item = &Unmet> {
     run.walks.iter().flat_map(|figures| &figures.unmet)
 }
 
-/// Says for which facts a changed rule would act.
+/// Names facts for which a changed rule would act, and which never occurred.
 pub fn would_act(Unmet { rule, facts, .. }: &Unmet) -> String {
-    format!("`{rule}` gives another answer than the unchanged rule for {facts}")
+    format!(
+        "`{rule}` gives another answer than the unchanged rule for {facts}, but no walk reached \
+         such facts"
+    )
 }
 
 /// Requires every kind of failure that the run allows, unless it is one of any N failures.
@@ -233,8 +236,7 @@ pub fn vacuity(run: &Report) -> Option<String> {
     }
     if run.unreached.contains(&CHANGE) {
         let remedy = "if they cannot occur, let the rule keep the unchanged answer for them";
-        let describe =
-            |unmet| format!("{}, but no walk reached such facts; {remedy}", would_act(unmet));
+        let describe = |unmet| format!("{}; {remedy}", would_act(unmet));
         reasons.extend(unmet_facts(run).next().map(describe));
     }
     if run.unreached.contains(&ANY_FAILURE) {

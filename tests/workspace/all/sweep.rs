@@ -176,6 +176,7 @@ fn a_harmless_rule_exhausts_every_scenario() {
     );
     assert!(unwrapped(&ran.out).contains(&verdict), "{}", ran.out);
     assert!(unwrapped(&ran.out).contains("never acts, because it equals the"), "{}", ran.out);
+    assert!(ran.out.ends_with("\nThe change PASSES within these bounds.\n"), "{}", ran.out);
 }
 
 /// Only the scenario that should catch a fault is searched in full. The other searches stop after

@@ -190,7 +190,7 @@ pub fn activity(figures: &WalkFigures) -> String {
     let mut sentences =
         vec![format!("The change acted in {} of the walks.", counted(steps, "steps"))];
     if let Some(unmet) = figures.unmet.first() {
-        sentences.push(format!("{}, but no walk reached such facts.", would_act(unmet)));
+        sentences.push(would_act(unmet) + ".");
     }
     sentences.extend(searched_beyond(figures.searches));
     sentences.join(" ")

@@ -305,6 +305,9 @@ fn of_clean_sweep(results: &Results<'_>) -> String {
         let names = if is_named { left_out.join(", ") } else { "--verbose names them".into() };
         sentences.push(format!("NOT tried with your sizes and settings: {count} ({names})."));
     }
+    if results.verdict == Verdict::Passed {
+        sentences.push("The change PASSES within these bounds.".to_owned());
+    }
     text + &sentences.iter().map(|sentence| wrap("", sentence)).collect::<String>()
 }
 

@@ -286,9 +286,9 @@ impl Sweep {
         let aim = difference::aim(&self.protocol, &unchanged, Some(ceiling(resize)));
         let aim = Aim { exposing, ..aim };
         // The searches from the initial state seldom reach a 3, and never a large case.
-        let count = match aim.cases.iter().max_by_key(|case| case.size()) {
+        let count = match aim.cases.iter().max_by_key(|case| case.size) {
             Some(case) if case.is_large() => 8 * count,
-            Some(case) if case.size() > 2 => 4 * count,
+            Some(case) if case.size > 2 => 4 * count,
             _ => count,
         };
         let walks = Walks {
@@ -683,6 +683,19 @@ mod tests {
         let all = sizes(Protocol::plain());
         assert!(all.contains(&(3, 3)) && all.contains(&(5, 4)), "{all:?}");
         assert_eq!(sizes(Protocol::klog_with(&[Fault::RefusalWithoutEpoch])), all);
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn each_example_fails_in_the_scenario_that_is_listed_for_it() {
+        for (rule, name) in CATCHING_THE_EXAMPLE {
+            let example = crate::rule::forms::Form::of(rule).unwrap().example;
+            let protocol = crate::names::protocol(&format!("klog+({rule}: {example})")).unwrap();
+            let job = Job::new(name, protocol, scenario::by_name(name).unwrap().scope());
+            let job = job.asked(Checks::Progress);
+            let run = report::run(&job, &Limits::default(), &Files::default()).unwrap();
+            assert!(run.violated().next().is_some(), "{rule}");
+        }
     }
 
     #[test]

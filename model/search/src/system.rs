@@ -199,11 +199,13 @@ impl System {
         Self::of(self.protocol, partition, self.space.seed())
     }
 
-    /// Returns a system whose initial state is the end of this path.
-    pub(crate) fn starting_after(&self, path: &[Action]) -> Self {
+    /// Returns a system whose initial state is the end of this path. It neither retries the first
+    /// `settled_records`, nor deletes only some of them.
+    pub(crate) fn starting_after(&self, path: &[Action], settled_records: u8) -> Self {
         let end = path.iter().fold(self.initial(), |state, action| self.successor(&state, *action));
         let mut partition = self.space.system().clone();
         partition.later_start = Some(end.components());
+        partition.settled_records = settled_records;
 
         // A memoized step notes no deviations. A search needs them only to blame the change for
         // truncating a last copy, and without a power loss `committed-survives` sees that too.

@@ -27,6 +27,7 @@ mod beyond;
 mod bystanders;
 mod chooser;
 mod clusters;
+mod growth;
 mod landmarks;
 mod leads;
 pub mod linear;

@@ -117,7 +117,17 @@ fn a_rare_order_of_steps_is_found_among_bystanders_if_the_rule_counts_brokers() 
 #[test]
 #[ignore = "slow"]
 fn a_rule_without_a_fault_of_its_own_is_searched_in_the_scenario_of_its_example() {
-    for condition in ["hw != 1", "not (id = 1 and hw = 2)"] {
+    for condition in [
+        // A cluster can outgrow these.
+        "hw != 1",
+        "hw != 4",
+        // This broker must be the first leader.
+        "not (id = 3 and hw = 2)",
+        // This acts in the scenario itself, but harmlessly.
+        "log_start = 0",
+        // The producer has more batches than a broker remembers.
+        "log_start <= 5",
+    ] {
         let run = walked(&format!("drops_uncomparable_log: {condition}"), 2);
         assert!(run.violated().next().is_some(), "{condition}: {:?}", figures(&run));
     }

@@ -3,7 +3,6 @@
 //!
 //! Each branch of the line that has such facts is one [`Case`].
 
-use std::collections::BTreeSet;
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
@@ -151,7 +150,7 @@ impl Comparison {
         if !(is_complete && are_laws_decided) {
             let example = UNKNOWN_FACTS.into();
             let rule = self.changed.rule();
-            cases.push(Case { rule, regions: Vec::new(), example, numbers: BTreeSet::new() });
+            cases.push(Case { rule, regions: Vec::new(), example, size: 0 });
         }
         cases
     }
@@ -174,14 +173,10 @@ impl Comparison {
         }
     }
 
-    /// An error code does not count as a number.
-    fn numbers(&self, values: &[i64]) -> BTreeSet<i64> {
-        let facts = self.variables.iter().zip(values).filter(|(fact, _)| fact.name != "error");
-        facts.map(|(_, value)| *value).collect()
-    }
-
+    /// The highest of these facts. An error code does not count as a number.
     fn size(&self, values: &[i64]) -> i64 {
-        self.numbers(values).pop_last().unwrap_or(0)
+        let facts = self.variables.iter().zip(values).filter(|(fact, _)| fact.name != "error");
+        facts.map(|(_, value)| *value).max().unwrap_or(0)
     }
 
     fn case(&self, Difference { regions, smallest, .. }: Difference) -> Case {
@@ -189,8 +184,8 @@ impl Comparison {
             format!("{} = {}", variable.name, variable.decode(*value))
         };
         let facts: Vec<String> = self.variables.iter().zip(&smallest).map(describe).collect();
-        let numbers = self.numbers(&smallest);
-        Case { rule: self.changed.rule(), regions, example: facts.join(", "), numbers }
+        let size = self.size(&smallest);
+        Case { rule: self.changed.rule(), regions, example: facts.join(", "), size }
     }
 }
 

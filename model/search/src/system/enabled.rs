@@ -279,9 +279,10 @@ impl Partition {
 
         // A budget of sends means that the producer is idempotent. It may send any of its batches,
         // for the first time or again. A leader that has deleted all it knew of the producer would
-        // accept any sequence number, so that one gets only the first batch.
+        // accept any sequence number, so that one gets at most the first batch.
         if self.bounds.sends > 0 {
-            let values = 1..=producers::last_to_send(broker, self.bounds.records);
+            let last = producers::last_to_send(broker, self.bounds.records);
+            let values = self.settled_records + 1..=last;
             let values = values.filter(|value| budgets.allows_send(*value));
             values.for_each(|value| each(Action::Send { broker: n, value }));
         }
@@ -290,7 +291,7 @@ impl Partition {
         if budgets.has(Budget::Deletions) && may_delete {
             // A record is not deleted while its produce is delayed.
             let end = broker.waiting.first().map_or(leo(broker), |produce| produce.offset);
-            for to in broker.log_start + 1..=end {
+            for to in broker.log_start.max(self.settled_records) + 1..=end {
                 if actor.rules.may_delete(to, broker.hw, actor.facts(broker)) {
                     each(Action::DeleteRecords { broker: n, to });
                 }

@@ -59,6 +59,8 @@ pub struct Partition {
     pub(super) reference: Option<Box<Reference>>,
     /// See [`super::System::starting_after`].
     pub(super) later_start: Option<Start<Self>>,
+    /// See [`super::System::starting_after`].
+    pub(super) settled_records: u8,
     /// See [`Protocol::policy`].
     pub(super) policy: Policy,
     /// See [`World::always_recovers`](klog_trace::World::always_recovers).
@@ -250,6 +252,7 @@ impl Partition {
             actors_by_id: ids.map(|n| actor.at_broker(n).into_owned()).collect(),
             reference: None,
             later_start: None,
+            settled_records: 0,
             bounds: bounds.clone(),
             failures,
             wrong_disks,

@@ -3,7 +3,6 @@
 //! A changed rule *acts* when it gives another answer than the unchanged one. A [`Case`] is one way
 //! in which it can do so. Each batch has one case as its *target*.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -21,7 +20,14 @@ const COST_OF_ORDER: i64 = 32;
 /// See [`Case::is_large`].
 const LARGEST_SMALL: i64 = 3;
 
-/// No distance is larger.
+/// The distance of a step in which a rule is asked about the facts of the target, and a node reacts
+/// differently for it.
+pub(super) const ON_TARGET: u32 = 0;
+
+/// The distance of such a step if the other answer has no effect. Other facts are farther away.
+pub(super) const WITHOUT_EFFECT: u32 = 1;
+
+/// No facts are farther from a case.
 const FARTHEST: u32 = 1 << 20;
 
 /// Makes the changed rules report each of their answers to a gauge.
@@ -70,19 +76,19 @@ pub struct Case {
     pub regions: Vec<Vec<Sum>>,
     /// Names the smallest of those facts.
     pub example: String,
-    /// The numbers among those.
-    pub numbers: BTreeSet<i64>,
+    /// The highest number among those.
+    pub size: i64,
 }
 
 impl Case {
-    /// The highest number among its smallest facts.
-    pub fn size(&self) -> i64 {
-        self.numbers.last().copied().unwrap_or(0)
-    }
-
     /// Whether even its smallest facts are larger than those that every kind of walk has.
     pub fn is_large(&self) -> bool {
-        self.size() > LARGEST_SMALL
+        self.size > LARGEST_SMALL
+    }
+
+    /// Whether a cluster can outgrow it, as with `hw = 2`.
+    pub(super) fn has_upper_limit(&self) -> bool {
+        self.regions.iter().flatten().any(Sum::is_upper_limit)
     }
 
     /// How far these facts are from the case. `acts` says whether the rule acts for them.
@@ -94,8 +100,10 @@ impl Case {
         };
         let of_region =
             |region: &Vec<Sum>| region.iter().map(shortfall).fold(0, i64::saturating_add);
-        let nearest = self.regions.iter().map(of_region).min().unwrap_or(0);
-        nearest.clamp((!acts).into(), FARTHEST.into()) as u32
+        match self.regions.iter().map(of_region).min().unwrap_or(0) {
+            0 if acts => ON_TARGET,
+            nearest => WITHOUT_EFFECT + nearest.clamp(1, FARTHEST.into()) as u32,
+        }
     }
 }
 
@@ -119,8 +127,7 @@ impl Aim {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Sighting {
     pub acts: bool,
-    /// How near the facts of a rule were to the target, if one was asked. It is 0 only if they were
-    /// in the target, and the answer had an effect.
+    /// How near the facts of a rule were to the target, if one was asked.
     pub distance: Option<u32>,
     /// Whether a broker has kept less of its log than under the correct rules.
     pub truncates_more: bool,
@@ -128,7 +135,7 @@ pub(crate) struct Sighting {
 
 impl Sighting {
     pub fn is_on_target(self) -> bool {
-        self.distance == Some(0)
+        self.distance == Some(ON_TARGET)
     }
 
     /// Combines two parts of a step.
@@ -193,7 +200,9 @@ impl Gauge {
         }
 
         for (number, case) in self.cases.iter().enumerate() {
-            if case.rule == rule && !notes.met.contains(&number) && case.distance(facts, acts) == 0
+            if case.rule == rule
+                && !notes.met.contains(&number)
+                && case.distance(facts, acts) == ON_TARGET
             {
                 notes.met.push(number);
             }
@@ -208,8 +217,8 @@ impl Gauge {
     /// Judges a node's reaction by its `answers`, and by whether it differs from the correct one.
     pub(crate) fn of_reaction(&self, answers: Sighting, deviates: bool) -> Sighting {
         let distance = match (self.target, answers.distance) {
-            (None, _) | (_, Some(0)) if deviates => Some(0),
-            (_, distance) => distance.map(|distance| distance + 1),
+            (None, _) | (_, Some(ON_TARGET)) if deviates => Some(ON_TARGET),
+            (_, distance) => distance.map(|distance| distance.max(WITHOUT_EFFECT)),
         };
         // If all changed rules are watched, any other deviation is one of the unchanged protocol.
         let acts = answers.acts || (deviates && !self.is_complete);

@@ -23,6 +23,9 @@ use crate::{
 const MAX_STATES: u64 = 2_000_000;
 const STATES_IN_ALL: u64 = 4_000_000;
 
+/// The same among bystanders, where a scenario is searched in many clusters and roles.
+const STATES_AMONG_BYSTANDERS: u64 = 12_000_000;
+
 /// With fewer walks than this, the user wants a quick answer, and no search follows.
 const FEWEST_WALKS: u64 = 30_000;
 
@@ -64,7 +67,8 @@ impl Walks {
     ) -> Option<(Scope, Find)> {
         let mut spent = 0;
         for start in starts {
-            if walked.bound.is_some() || spent >= STATES_IN_ALL {
+            let most = if start.has_bystanders() { STATES_AMONG_BYSTANDERS } else { STATES_IN_ALL };
+            if walked.bound.is_some() || spent >= most {
                 walked.searches.skipped += 1;
                 continue;
             }
@@ -111,7 +115,8 @@ impl Walks {
         let mut invariants = self.goals(system);
         invariants.retain(|goal| matches!(goal, Goal::Violate(_)) && !settled.contains(goal));
         let at_once: Vec<(Goal, u64)> = invariants.into_iter().map(|goal| (goal, 0)).collect();
-        let later = Arc::new(system.starting_after(&start.way).with_limits_after(&at_once));
+        let later = system.starting_after(&start.way, start.settled_records);
+        let later = Arc::new(later.with_limits_after(&at_once));
         let limits = Limits {
             states: Some(limits.states.map_or(MAX_STATES, |given| given.min(MAX_STATES))),
             engine: Engine::Levelwise,
@@ -180,8 +185,7 @@ mod tests {
             rules.joins = Arc::new(|_, _| false);
         });
         let walks = Walks { checks: Checks::Progress, ..walks(protocol, 0) };
-        let start =
-            Start { target: None, players: bounds.brokers, scope: bounds.into(), way: vec![] };
+        let start = Start::initial(None, bounds.into());
         let system = walks.system(&walks.protocol, &start.scope);
         let found = walks.search_each(
             &[start],

@@ -8,6 +8,7 @@ use klog_trace::Action;
 use klog_trace::bounds::{Bounds, Budget, Elr};
 use levelwise::walks::Random;
 
+use super::aim::ON_TARGET;
 use super::clusters::intricacy;
 use crate::failure::Failure;
 use crate::system::scope::Scope;
@@ -45,27 +46,26 @@ pub fn plainest(leads: &[Lead], target: Option<usize>) -> Option<&Lead> {
         let mut failures = lead.path.iter().filter_map(|action| Failure::of(*action));
         failures.all(|failure| matches!(failure, Failure::Budgeted(_)))
     };
-    let meeting = leads.iter().filter(|lead| lead.target == target && lead.distance == 0);
+    let meeting = leads.iter().filter(|lead| lead.target == target && lead.distance == ON_TARGET);
     let effort = |lead: &&Lead| (lead.failures(), intricacy(&lead.scope), lead.path.len());
     meeting.filter(needs_no_other_kind).min_by_key(effort)
 }
 
-impl Lead {
-    /// Whether the change acts in this case on the lead's path.
-    pub fn meets(&self, case: usize) -> bool {
-        self.target == Some(case) && self.distance == 0
-    }
+/// Adds the records and the failures of a path to some bounds.
+pub fn room_after(path: &[Action], bounds: &Bounds, ceiling: &Bounds) -> Bounds {
+    let records = (records(path) + bounds.records).min(ceiling.records);
+    let wanted = |kind| match kind {
+        // A cluster keeps its kind of producer.
+        Budget::Sends if bounds.sends == 0 => 0,
+        _ => spent(path, kind) + bounds.budget(kind),
+    };
+    Bounds { records, ..bounds.clone() }.with_budgets(|kind| wanted(kind).min(ceiling.budget(kind)))
+}
 
-    /// Adds the records and the failures of this lead to some bounds.
-    pub fn before(&self, bounds: &Bounds, ceiling: &Bounds) -> Bounds {
-        let records = (self.records() + bounds.records).min(ceiling.records);
-        let wanted = |kind| match kind {
-            // A cluster keeps its kind of producer.
-            Budget::Sends if bounds.sends == 0 => 0,
-            _ => self.spent(kind) + bounds.budget(kind),
-        };
-        Bounds { records, ..bounds.clone() }
-            .with_budgets(|kind| wanted(kind).min(ceiling.budget(kind)))
+impl Lead {
+    /// Whether the lead comes this near to a case.
+    pub fn comes_within(&self, case: usize, distance: u32) -> bool {
+        self.target == Some(case) && self.distance <= distance
     }
 
     /// Returns a scope with the settings of `cluster`, in which a walk can take this lead and then
@@ -77,8 +77,8 @@ impl Lead {
         ceiling: &Bounds,
         random: &mut Random,
     ) -> Scope {
-        let growth = if self.distance > 0 { GROWTH } else { 0 };
-        let wanted_records = self.records() + growth + random.below(3) as u8;
+        let growth = if self.distance > ON_TARGET { GROWTH } else { 0 };
+        let wanted_records = records(&self.path) + growth + random.below(3) as u8;
         let records = wanted_records.max(drawn.bounds.records).min(ceiling.records);
 
         let wanted = |kind| match (kind, self.used(kind)) {
@@ -104,13 +104,13 @@ impl Lead {
     }
 
     pub fn is_too_large_for_a_search(&self) -> bool {
-        self.failures() > 3 || self.scope.bounds.brokers > 3 || self.records() > 2
+        self.failures() > 3 || self.scope.bounds.brokers > 3 || records(&self.path) > 2
     }
 
     /// Returns the bounds with this lead's failures and one more, for each kind.
     pub fn with_a_further_failure(&self, ceiling: &Bounds) -> Vec<Bounds> {
         let own = &self.scope.bounds;
-        let records = (self.records() + 1).min(2).min(ceiling.records);
+        let records = (records(&self.path) + 1).min(2).min(ceiling.records);
         let needed = Bounds { records, ..own.clone() }.with_budgets(|kind| match kind {
             // A cluster keeps its kind of producer, whose budget includes the first sends.
             Budget::Sends if own.sends > 0 => records + self.used(kind),
@@ -135,24 +135,25 @@ impl Lead {
 
     /// How many failures of this kind the lead has.
     fn used(&self, kind: Budget) -> u8 {
-        self.spent(kind).saturating_sub(self.first_sends(kind))
+        let first_sends = if kind == Budget::Sends { first_sends(&self.path) } else { 0 };
+        spent(&self.path, kind).saturating_sub(first_sends)
     }
+}
 
-    fn spent(&self, kind: Budget) -> u8 {
-        self.path.iter().filter(|action| Budget::spent_by(**action) == Some(kind)).count() as u8
-    }
+fn spent(path: &[Action], kind: Budget) -> u8 {
+    path.iter().filter(|action| Budget::spent_by(**action) == Some(kind)).count() as u8
+}
 
-    /// How many steps of this kind were no failures.
-    fn first_sends(&self, kind: Budget) -> u8 {
-        let value = |action: &Action| match action {
-            Action::Send { value, .. } if kind == Budget::Sends => Some(*value),
-            _ => None,
-        };
-        self.path.iter().filter_map(value).max().unwrap_or(0)
-    }
+/// How many sends were no retries.
+fn first_sends(path: &[Action]) -> u8 {
+    let value = |action: &Action| match action {
+        Action::Send { value, .. } => Some(*value),
+        _ => None,
+    };
+    path.iter().filter_map(value).max().unwrap_or(0)
+}
 
-    fn records(&self) -> u8 {
-        let produces = self.path.iter().filter(|action| matches!(action, Action::Produce { .. }));
-        self.first_sends(Budget::Sends).max(produces.count() as u8)
-    }
+fn records(path: &[Action]) -> u8 {
+    let produces = path.iter().filter(|action| matches!(action, Action::Produce { .. }));
+    first_sends(path).max(produces.count() as u8)
 }

@@ -45,6 +45,11 @@ impl Sum {
         self.factors.iter().all(|factor| *factor == 0).then_some(self.constant)
     }
 
+    /// Whether the inequality holds at first, and fails once all variables have grown.
+    pub fn is_upper_limit(&self) -> bool {
+        self.constant < 0 && self.factors.iter().sum::<i64>() > 0
+    }
+
     /// The largest absolute value among the factors and the constant.
     pub fn magnitude(&self) -> u64 {
         let factors = self.factors.iter().map(|factor| factor.unsigned_abs());

@@ -4,11 +4,12 @@
 //! follows a lead to a case and comes to rest, and that scenario begins there.
 //!
 //! A lead may not fit that scenario, and a rule that counts brokers may be harmless in the first
-//! cluster in which it acts. Then the scenario begins in *healthy* clusters of each size, which get
-//! the lead's records and epochs without its failures. They have [bystanders](super::bystanders).
+//! cluster in which it acts. So the scenario also begins in *healthy* clusters, which get the
+//! case's records and epochs without any failure. The larger ones have
+//! [bystanders](super::bystanders).
 //!
-//! A rule may act only while a fact equals a number, which the lead has passed by the time it comes
-//! to rest. So a healthy cluster also begins with each number of records that the case names.
+//! A rule may act only while a fact is below some number, which the scenario's own steps would
+//! pass. Then healthy clusters also begin a little short of the case.
 //!
 //! A change may need so many failures to act that the searches of any two end there. So those
 //! failures are also combined with each further one.
@@ -16,14 +17,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use klog_model::broker::leo;
+use klog_model::rules::Knowledge;
+use klog_trace::Action;
 use klog_trace::action::Node;
 use klog_trace::bounds::{Bounds, Interleaving};
-use klog_trace::{Acks, Action, BrokerView};
 use levelwise::walks::{Random, without_one, without_runs};
 
-use super::aim::{Exposing, Gauge};
+use super::aim::{Exposing, Gauge, ON_TARGET, WITHOUT_EFFECT};
 use super::batch::{Batch, LONGEST};
+use super::growth::Growth;
 use super::leads::{self, Lead};
 use super::stalls::come_to_rest;
 use super::{Walked, Walks};
@@ -31,7 +33,6 @@ use crate::Limits;
 use crate::system::System;
 use crate::system::cursor::Cursor;
 use crate::system::scope::Scope;
-use crate::system::state::{State, StateExt as _};
 
 /// How many walks look for a case within a scenario.
 const WALKS_TO_MEET: u64 = 1_000;
@@ -48,9 +49,17 @@ pub struct Start {
     pub way: Vec<Action>,
     /// The number of brokers that are no bystanders.
     pub players: Node,
+    /// How many records were committed calmly on the way. Retries and deletions among them would
+    /// multiply the scenario's states, so the search has none.
+    pub settled_records: u8,
 }
 
 impl Start {
+    /// The initial state, with every broker playing.
+    pub fn initial(target: Option<usize>, scope: Scope) -> Self {
+        Self { target, players: scope.bounds.brokers, scope, way: Vec::new(), settled_records: 0 }
+    }
+
     pub fn has_bystanders(&self) -> bool {
         self.players < self.scope.bounds.brokers
     }
@@ -58,14 +67,24 @@ impl Start {
     fn without_bystanders(&self) -> Self {
         Self { players: self.scope.bounds.brokers, ..self.clone() }
     }
+
+    /// Adds this start to a list, unless another case has led to the same search.
+    fn add_to(self, starts: &mut Vec<Self>) {
+        let is_same = |known: &Self| {
+            known.scope == self.scope && known.way == self.way && known.players == self.players
+        };
+        if !starts.iter().any(is_same) {
+            starts.push(self);
+        }
+    }
 }
 
-/// How much of a lead's cluster a healthy one gets.
+/// The smallest cluster in which a case occurs.
 #[derive(Clone, Copy)]
-enum Growth {
-    Whole,
-    FewerRecords(u8),
-    OnlyRecords(u8),
+struct Origin {
+    case: usize,
+    brokers: Node,
+    growth: Growth,
 }
 
 /// The starts of each kind of search.
@@ -81,62 +100,97 @@ pub struct Starts {
     pub missing: u64,
 }
 
+impl Starts {
+    /// Adds the starts that a scenario has in clusters of growing size.
+    fn add(&mut self, known: &Exposing, starts_of: impl Fn(&Exposing) -> Vec<Start>) {
+        let mut all = starts_of(known);
+        if let Some(smallest) = all.first() {
+            smallest.without_bystanders().add_to(&mut self.whole);
+        }
+
+        if known.scope.bounds.interleaving == Interleaving::Full {
+            all = starts_of(&with_merged_steps(known));
+        }
+        for start in all.into_iter().filter(Start::has_bystanders) {
+            start.add_to(&mut self.among_bystanders);
+        }
+    }
+}
+
 impl Walks {
     /// Leads each exposing scenario to each case, the largest first.
     pub(super) fn starts(&self, walked: &Walked, limits: &Limits) -> Starts {
         let mut starts = Starts::default();
         for case in (0..self.aim.cases.len()).rev() {
-            for known in &self.aim.exposing {
-                let mut all = self.starts_of(case, known, &walked.leads, limits);
-                if all.first().is_some_and(Vec::is_empty) && walked.reach.met.contains(&case) {
-                    starts.missing += 1;
-                }
-                let smallest = all.iter().filter_map(|clusters| clusters.first());
-                starts.whole.extend(smallest.map(Start::without_bystanders));
+            let origin = self.origin(case, &walked.leads);
+            if origin.is_none() && walked.reach.met.contains(&case) {
+                starts.missing += self.aim.exposing.len() as u64;
+            }
+            let Some(origin) = origin else { continue };
 
-                if known.scope.bounds.interleaving == Interleaving::Full {
-                    all = self.starts_of(case, &with_merged_steps(known), &walked.leads, limits);
+            for known in &self.aim.exposing {
+                starts.add(known, |known| {
+                    Vec::from_iter(self.after_lead(case, known, &walked.leads, limits))
+                });
+            }
+            for growth in self.growths(&origin) {
+                for known in &self.aim.exposing {
+                    starts.add(known, |known| self.healthy(&Origin { growth, ..origin }, known));
                 }
-                starts
-                    .among_bystanders
-                    .extend(all.into_iter().flatten().filter(Start::has_bystanders));
             }
         }
 
         // Every scenario gets its small clusters before any gets a large one.
         starts.among_bystanders.sort_by_key(|start| start.scope.bounds.brokers);
+        starts.whole.sort_by_key(|start| start.scope.bounds.brokers);
 
         self.add_further_failures(&walked.leads, &mut starts);
         starts
     }
 
-    /// Returns the starts with the lead's records, and then those with fewer. Each list begins with
-    /// its smallest cluster.
-    fn starts_of(
+    /// Finds the least that must happen before a rule is asked about the facts of a case. The
+    /// answer need not have an effect there, since that can be as rare as the loss.
+    fn origin(&self, case: usize, leads: &[Lead]) -> Option<Origin> {
+        let reaching = leads.iter().filter(|lead| lead.comes_within(case, WITHOUT_EFFECT));
+        let lead = reaching.min_by_key(|lead| (lead.scope.bounds.brokers, lead.path.len()))?;
+
+        let system = self.aiming_at(case, &lead.scope);
+        let way = shortest_way(&system, &lead.path, WITHOUT_EFFECT);
+        let mut cursor = Cursor::new(&system);
+        follow_to(&mut cursor, way.as_ref().unwrap_or(&lead.path), WITHOUT_EFFECT);
+        Some(Origin { case, brokers: lead.scope.bounds.brokers, growth: Growth::of(cursor.here()) })
+    }
+
+    /// Returns the growths that lead to a case, or to just short of it.
+    fn growths(&self, origin: &Origin) -> Vec<Growth> {
+        let mut growths = vec![origin.growth];
+        if self.aim.cases[origin.case].has_upper_limit() {
+            growths.extend(origin.growth.run_ups());
+        }
+
+        // The broker that the rule names may have to be the first leader, or its follower.
+        if self.protocol.rules().reads(Knowledge::Id) {
+            let in_each_role = |growth: Growth| [1, origin.brokers].map(|n| growth.led_by(n));
+            growths = growths.into_iter().flat_map(in_each_role).collect();
+        }
+        growths
+    }
+
+    /// Returns the start in the smallest cluster in which a lead can be followed to the case.
+    fn after_lead(
         &self,
         case: usize,
         known: &Exposing,
         leads: &[Lead],
         limits: &Limits,
-    ) -> Vec<Vec<Start>> {
-        let healthy = |growth| self.healthy(case, known, leads, growth);
-        let named = self.aim.cases[case].numbers.iter().filter_map(|n| u8::try_from(*n).ok());
-        let growths = named.flat_map(|n| [Growth::OnlyRecords(n), Growth::FewerRecords(n)]);
-        let mut with_fewer: Vec<Vec<Start>> = growths.map(healthy).collect();
-        with_fewer.retain(|starts| !starts.is_empty());
-        with_fewer.dedup_by(|one, other| one[0].way == other[0].way);
+    ) -> Option<Start> {
         if self.covers(known, case) {
-            return with_fewer;
+            return None;
         }
-
         let clusters = self.clusters_like(&known.scope.bounds).into_iter();
-        let first = clusters
+        clusters
             .take_while(|_| limits.reached().is_none())
-            .find_map(|cluster| self.start(case, known, &cluster, leads));
-
-        let needs_others = self.aim.counts_brokers || first.is_none();
-        let others = if needs_others { healthy(Growth::Whole) } else { vec![] };
-        [first.into_iter().chain(others).collect()].into_iter().chain(with_fewer).collect()
+            .find_map(|cluster| self.start(case, known, &cluster, leads))
     }
 
     /// Adds the initial state with the fewest failures that have led to each target, once for each
@@ -162,7 +216,7 @@ impl Walks {
                     let scope = lead.scope.rebounded(Bounds { min_isr, ..bounds.clone() });
                     let scope = Scope { wrong_disks: scope.wrong_disks.map(|_| 0), ..scope };
                     if starts.further.iter().all(|known| known.scope != scope) {
-                        starts.further.push(Start { target, scope, way: Vec::new(), players });
+                        starts.further.push(Start::initial(target, scope));
                     }
                 }
             }
@@ -172,7 +226,7 @@ impl Walks {
     /// Whether a scenario needs no lead to this case. If the case needs a number above 1,
     /// the scenario may meet it only when its records and failures are used up.
     fn covers(&self, known: &Exposing, case: usize) -> bool {
-        let is_small = self.aim.cases[case].size() <= 1 && !self.aim.counts_brokers;
+        let is_small = self.aim.cases[case].size <= 1 && !self.aim.counts_brokers;
         is_small
             && known.scope.bounds.brokers <= known.brokers
             && self.is_met_within(case, &known.scope)
@@ -182,7 +236,7 @@ impl Walks {
         let system = self.aiming_at(case, scope);
         let mut batch = Batch::new(&system, 0, LONGEST, Random::new(self.seed, 0));
         batch.run(&[], WALKS_TO_MEET, &|| true);
-        batch.best.is_some_and(|best| best.distance == 0)
+        batch.best.is_some_and(|best| best.distance == ON_TARGET)
     }
 
     fn aiming_at(&self, case: usize, scope: &Scope) -> System {
@@ -207,51 +261,42 @@ impl Walks {
         let resized = scenario.rebounded(cluster.clone());
         let is_other = *cluster != scenario.bounds || cluster.brokers > players;
         if is_other && self.is_met_within(case, &resized) {
-            return Some(Start { target: Some(case), scope: resized, way: Vec::new(), players });
+            return Some(Start { players, ..Start::initial(Some(case), resized) });
         }
 
-        let mut leads: Vec<&Lead> = leads.iter().filter(|lead| lead.meets(case)).collect();
+        let mut leads: Vec<&Lead> =
+            leads.iter().filter(|lead| lead.comes_within(case, ON_TARGET)).collect();
         leads.sort_by_key(|lead| {
             (lead.scope.bounds.brokers.abs_diff(cluster.brokers), lead.path.len())
         });
-        let room_for = |lead: &Lead| scenario.rebounded(lead.before(cluster, ceiling));
+        let room_for =
+            |lead: &Lead| scenario.rebounded(leads::room_after(&lead.path, cluster, ceiling));
         let mut tried = leads.iter().take(LEADS_TRIED);
         let (scope, way) = tried.find_map(|lead| self.follow(case, lead, &room_for))?;
-        Some(Start { target: Some(case), scope, way, players })
+        Some(Start { way, players, ..Start::initial(Some(case), scope) })
     }
 
-    /// Returns a healthy start in each cluster that has enough brokers for the case.
-    fn healthy(&self, case: usize, known: &Exposing, leads: &[Lead], growth: Growth) -> Vec<Start> {
-        let meeting = leads.iter().filter(|lead| lead.meets(case));
-        let lead = meeting.min_by_key(|lead| (lead.scope.bounds.brokers, lead.path.len()));
-        let Some((lead, ceiling)) = lead.zip(self.aim.ceiling.as_ref()) else { return Vec::new() };
-
-        let system = self.aiming_at(case, &lead.scope);
-        let mut cursor = Cursor::new(&system);
-        follow_to_target(&mut cursor, &lead.path);
-        let longest = highest(cursor.here(), leo);
+    /// Returns a healthy start in the smallest cluster that has enough brokers for the case, and in
+    /// each larger one if the rule counts brokers.
+    fn healthy(&self, origin: &Origin, known: &Exposing) -> Vec<Start> {
+        let Some(ceiling) = &self.aim.ceiling else { return Vec::new() };
         let own = &known.scope.bounds;
-        let path = match growth {
-            Growth::Whole => growth_to(cursor.here(), longest, own),
-            Growth::FewerRecords(n) if (1..longest).contains(&n) => {
-                growth_to(cursor.here(), n, own)
-            }
-            Growth::OnlyRecords(n) if (1..=longest).contains(&n) => writes(n, own),
-            _ => return Vec::new(),
-        };
-        let growth = Lead { path, ..lead.clone() };
+        let script = origin.growth.script(own);
 
         let start_in = |cluster: Bounds| {
-            let scope = known.scope.rebounded(growth.before(&cluster, ceiling));
-            let way = calmly(&self.system(&self.protocol, &scope), &growth.path);
-            Start { target: Some(case), scope, way, players: known.brokers }
+            let scope = known.scope.rebounded(leads::room_after(&script, &cluster, ceiling));
+            let way = calmly(&self.system(&self.protocol, &scope), &script);
+            let settled_records = scope.bounds.records.saturating_sub(own.records);
+            Start { target: Some(origin.case), scope, way, players: known.brokers, settled_records }
         };
         let clusters = [own.clone()].into_iter().chain(self.larger_clusters(own));
-        let fewest = lead.scope.bounds.brokers;
-        let mut starts: Vec<Start> =
-            clusters.filter(|cluster| cluster.brokers >= fewest).map(start_in).collect();
-        starts.truncate(if self.aim.counts_brokers { usize::MAX } else { 1 });
-        starts
+        clusters
+            .filter(|cluster| cluster.brokers >= origin.brokers)
+            .take(if self.aim.counts_brokers { usize::MAX } else { 1 })
+            // The scenario itself is searched anyway.
+            .filter(|cluster| cluster != own || !script.is_empty())
+            .map(start_in)
+            .collect()
     }
 
     /// Returns these bounds, and then the same with each number of brokers and min ISR that walks
@@ -290,13 +335,13 @@ impl Walks {
         room_for: &dyn Fn(&Lead) -> Scope,
     ) -> Option<(Scope, Vec<Action>)> {
         // A needless failure could leave the cluster unfit for the scenario.
-        let path = shortest_way(&self.aiming_at(case, &room_for(lead)), &lead.path)?;
+        let path = shortest_way(&self.aiming_at(case, &room_for(lead)), &lead.path, ON_TARGET)?;
         let lead = Lead { path, ..lead.clone() };
 
         let scope = room_for(&lead);
         let system = self.aiming_at(case, &scope);
         let mut cursor = Cursor::new(&system);
-        let mut way = follow_to_target(&mut cursor, &lead.path)?;
+        let mut way = follow_to(&mut cursor, &lead.path, ON_TARGET)?;
         way.extend(come_to_rest(&mut cursor, &mut Random::new(self.seed, 0)));
         Some((scope, way))
     }
@@ -307,47 +352,6 @@ fn with_merged_steps(known: &Exposing) -> Exposing {
     let mut known = known.clone();
     known.scope.bounds.interleaving = Interleaving::Merged;
     known
-}
-
-/// Returns the writes, the deletion, the moves and the checkpoint that give a new cluster the
-/// leader, the epoch and the first records of this state.
-fn growth_to(state: &State<'_>, records: u8, cluster: &Bounds) -> Vec<Action> {
-    let image = &state.controller().image;
-    let log_start = highest(state, |broker| broker.log_start).min(records);
-
-    // An idempotent producer can go on only if its last record is left.
-    let keeps_one = cluster.sends > 0 && log_start == records && records > 0;
-    let mut script = writes(records + u8::from(keeps_one), cluster);
-    if log_start > 0 {
-        script.push(Action::DeleteRecords { broker: 1, to: log_start });
-    }
-
-    // The leadership goes back and forth, until both the epoch and the leader are reached.
-    let leader = image.leader.unwrap_or(1);
-    let (mut leads, mut epoch) = (1, 0);
-    while leads != leader || epoch < image.leader_epoch {
-        leads = if leads == 1 { leader.max(2) } else { 1 };
-        epoch += 1;
-        script.push(Action::Move { to: leads });
-    }
-
-    if highest(state, |broker| broker.hw_checkpoint) > 0 {
-        script.push(Action::Checkpoint { broker: leader });
-    }
-    script
-}
-
-fn writes(records: u8, cluster: &Bounds) -> Vec<Action> {
-    let write = |value| match cluster.sends {
-        0 => Action::Produce { broker: 1, acks: *cluster.acks.last().unwrap_or(&Acks::All) },
-        _ => Action::Send { broker: 1, value },
-    };
-    (1..=records).map(write).collect()
-}
-
-fn highest(state: &State<'_>, fact: fn(&BrokerView) -> u8) -> u8 {
-    let brokers = (1..=state.actors() as Node - 2).map(|n| state.broker(n));
-    brokers.map(fact).max().unwrap_or(0)
 }
 
 /// Takes the steps of a script that are enabled, and lets the cluster come to rest after each.
@@ -361,13 +365,13 @@ fn calmly(system: &System, script: &[Action]) -> Vec<Action> {
     way
 }
 
-/// Leaves out every step of a script that is not needed to get on the target.
-fn shortest_way(system: &System, script: &[Action]) -> Option<Vec<Action>> {
+/// Leaves out every step of a script that is not needed to get this near to the target.
+fn shortest_way(system: &System, script: &[Action], distance: u32) -> Option<Vec<Action>> {
     let mut cursor = Cursor::new(system);
     let start = system.initial();
     let mut follow = |script: &[Action]| {
         cursor.go_to(&start);
-        follow_to_target(&mut cursor, script)
+        follow_to(&mut cursor, script, distance)
     };
 
     let mut way = without_runs(follow(script)?, &mut follow);
@@ -377,12 +381,12 @@ fn shortest_way(system: &System, script: &[Action]) -> Option<Vec<Action>> {
     Some(way)
 }
 
-/// Takes the steps of a script that are enabled. Returns them, once one is on the target.
-fn follow_to_target(cursor: &mut Cursor<'_>, script: &[Action]) -> Option<Vec<Action>> {
+/// Takes the steps of a script that are enabled. Returns them, once one is this near to the target.
+fn follow_to(cursor: &mut Cursor<'_>, script: &[Action], distance: u32) -> Option<Vec<Action>> {
     let mut way = Vec::new();
     for taken in script.iter().filter_map(|action| cursor.take_if_enabled(*action, 0)) {
         way.push(taken.action);
-        if taken.sighting.is_on_target() {
+        if taken.sighting.distance.is_some_and(|reached| reached <= distance) {
             return Some(way);
         }
     }
@@ -403,8 +407,7 @@ mod tests {
     /// Returns walks that aim at one case of a rule that counts brokers, and their starts.
     fn starts_after(path: Vec<Action>, bounds: &Bounds) -> (Walks, Starts) {
         let scope = Scope::from(bounds.clone());
-        let case =
-            Case { rule: "joins", regions: vec![], example: String::new(), numbers: [2].into() };
+        let case = Case { rule: "joins", regions: vec![], example: String::new(), size: 2 };
         let aim = Aim {
             cases: [case].into(),
             counts_brokers: true,
@@ -426,7 +429,7 @@ mod tests {
             starts_after(vec![], &Bounds { interleaving: Interleaving::Full, ..bounds });
 
         let start = &starts.among_bystanders[0];
-        let system = walks.system(&walks.protocol, &start.scope).starting_after(&start.way);
+        let system = walks.system(&walks.protocol, &start.scope).starting_after(&start.way, 0);
         let found = search_among(&system, start.players, None, &Limits::default());
         assert!(found.figures.unique > 100, "{:?}", found.figures);
     }

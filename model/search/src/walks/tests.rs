@@ -142,7 +142,7 @@ fn a_stall_is_found_only_on_request_and_a_search_confirms_it() {
         let system = System::new(protocol, needed_by(&scope, &paths[0].1));
 
         // The initial state of this search is the one in which the walk has ended.
-        let from_there = Arc::new(system.starting_after(&paths[0].1));
+        let from_there = Arc::new(system.starting_after(&paths[0].1, 0));
         let searched = crate::search(&from_there, Some(stall), &Limits::default());
         assert_eq!(searched.path(stall), Some(&Vec::new()), "{fault:?}");
     }

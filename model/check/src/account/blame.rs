@@ -4,6 +4,7 @@
 
 use klog_model::Protocol;
 use klog_model::fault::Fault;
+use klog_model::rules::{Knowledge, Rules};
 use klog_search::record::{split_enabled, step_of};
 use klog_search::system::System;
 use klog_search::system::state::{State, StateExt as _};
@@ -302,6 +303,11 @@ impl Culprits {
 
         let mut without = protocol.keeping(|fault| !faults.contains(fault));
         without.own.clear();
+        // A follower learns more if a rule reads its membership. That alone is no difference.
+        if let Some(reader) = protocol.rules().readers(Knowledge::Membership).next() {
+            let declare = move |rules: &mut Rules| rules.declare(reader, Knowledge::Membership);
+            without = without.with_own("membership", declare);
+        }
         let first_step =
             first_difference(&system.under(protocol.clone()), &system.under(without), actions);
 

@@ -88,6 +88,10 @@ impl Counter {
         Observer::by(move |now| match mode {
             ShowProgress::None => {}
             ShowProgress::Json => counter.report(&format!("{{\"walks\":{}}}", now.generated)),
+            _ if now.unique > 0 => {
+                let [walks, states] = [now.generated, now.unique].map(abbreviate);
+                counter.report(&format!("{walks} walks, and {states} states from where they led"));
+            }
             _ => counter.report(&format!("{} {}", abbreviate(now.generated), counter.parts)),
         })
     }

@@ -22,7 +22,7 @@ use levelwise_timely::{Cluster, ClusterConfig, Hosts};
 use super::args::{self, HostOptions, SearchOptions};
 use super::exit::{self, CommandResult, UsageError};
 use super::formats::{Format, Results, colourize};
-use super::progress::ProgressReporter;
+use super::progress::{Counter, ProgressReporter};
 use super::selection::Selection;
 use super::together::run_each;
 use super::verdict::{Criterion, Verdict, is_named_scenario};
@@ -316,7 +316,8 @@ pub fn run_sweep(
     let searches = stages.iter().filter(|stage| stage.walks.is_none());
     let sizes: Vec<u64> = searches.map(|stage| stage.size).collect();
     let reporter = ProgressReporter::of_searches(mode, &sizes);
-    let runs = sweep.run_in(stages, limits, &mut |job, limits| {
+    let of_walks = Limits { watch: Counter::of_walks(mode), ..limits.clone() };
+    let runs = sweep.run_in(stages, &of_walks, &mut |job, limits| {
         let expected_states = match job.failures {
             Some(_) => Stage::from(job.scope()).size,
             None => size(&job.scenario, "klog"),

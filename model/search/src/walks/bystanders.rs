@@ -27,7 +27,8 @@ pub fn search_among(
 ) -> SearchResult {
     let space = WithBystanders { space: system.space(), bystanders: bystanders(system, players) };
     let (goals, until) = only.map_or(Target::All(Checks::Safety), Target::One).mask(system);
-    let outcome = levelwise::search(&space, &limits.options(goals, until));
+    let options = limits.options(goals, until);
+    let outcome = levelwise::search_with_progress(&space, &options, &mut limits.watch.each());
 
     let path_to = |hit| outcome.path(&space, hit).expect("a step is a function of the state");
     result_of(system, &outcome, &|hit| path_to(hit).into_actions())

@@ -271,7 +271,7 @@ fn of_clean_sweep(results: &Results<'_>) -> String {
 
     let bounded: Vec<&Report> = runs.iter().filter(|run| !run.complete()).collect();
     let states = text::thousands(runs.iter().map(|run| run.unique).sum());
-    let seconds: f64 = runs.iter().map(|run| run.seconds).sum();
+    let seconds: f64 = runs.iter().chain(results.walked).map(|run| run.seconds).sum();
     text += &wrap("", &format!("{} That took {states} states and {seconds:.1} s.", coverage(runs)));
 
     let mut sentences = Vec::from_iter(known_losses(&runs[0]));

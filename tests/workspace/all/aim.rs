@@ -135,6 +135,26 @@ fn a_rule_without_a_fault_of_its_own_is_searched_in_the_scenario_of_its_example(
 
 #[test]
 #[ignore = "slow"]
+fn a_rule_that_reads_its_membership_is_blamed_where_it_first_acts() {
+    let rule = "truncation_on_following: if in_elr and id = 3 and leo = 3 and hw = 2 \
+                then hw else leo";
+    let ran = run("check", &["run", "--rule", rule]);
+    let truncating = ran.out.lines().find(|line| line.contains("TRUNCATES")).expect(&ran.out);
+    let step = truncating.split_whitespace().next().unwrap();
+    let cause = format!("first makes a difference in step {step}.");
+    assert!(unwrapped(&ran.out).contains(&cause), "{}", ran.out);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_walks_of_a_sweep_show_their_progress() {
+    let rule = "--rule=drops_uncomparable_log: log_start <= 5";
+    let ran = run("check", &["run", rule, "--show-progress=json"]);
+    assert!(ran.err.lines().any(|line| line.starts_with("{\"walks\":")), "{}", ran.err);
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_pass_counts_the_searches_that_were_exhausted_and_cut_off() {
     let rule = "--rule=retried_members: if isr > 2 then now else made";
     let ran = run("check", &["run", rule, "--max-states=1000", "--format=json"]);

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use klog_trace::Action;
-use levelwise::Bound;
+use levelwise::{Bound, Progress};
 
 use super::batch::Find;
 use super::bystanders::search_among;
@@ -45,12 +45,17 @@ impl Walks {
             return None;
         }
 
-        let Starts { among_bystanders, whole, further, missing } = self.starts(walked, limits);
+        let Starts { own_size, among_bystanders, enlarged, further, missing } =
+            self.starts(walked, limits);
         walked.searches = Searches { skipped: missing, ..Searches::default() };
         walked.bound = limits.reached();
 
-        let kinds =
-            [(among_bystanders, Checks::Safety), (whole, self.checks), (further, Checks::Safety)];
+        let kinds = [
+            (own_size, self.checks),
+            (among_bystanders, Checks::Safety),
+            (enlarged, self.checks),
+            (further, Checks::Safety),
+        ];
         kinds
             .iter()
             .find_map(|(starts, checks)| self.search_each(starts, *checks, settled, limits, walked))
@@ -78,7 +83,8 @@ impl Walks {
             // One stall is enough.
             let has_stall = walked.finding.as_ref().is_some_and(Finding::is_stall);
             let checks = if has_stall { Checks::Safety } else { checks };
-            let found = self.search_from(start, &system, checks, settled, limits);
+            let watched = Limits { watch: counting_on(walked, limits), ..limits.clone() };
+            let found = self.search_from(start, &system, checks, settled, &watched);
             walked.searches.states += found.figures.unique;
             if let Some(find) = self.find_of(&found, &start.way, &system, settled) {
                 return Some((scope, find));
@@ -120,7 +126,6 @@ impl Walks {
         let limits = Limits {
             states: Some(limits.states.map_or(MAX_STATES, |given| given.min(MAX_STATES))),
             engine: Engine::Levelwise,
-            watch: Observer::default(),
             ..limits.clone()
         };
 
@@ -153,6 +158,14 @@ impl Walks {
             Some(Find::Livelock { path: path_to(LIVELOCK)?, round_from })
         })
     }
+}
+
+/// Reports the walks as `generated`, and the states of all searches so far as `unique`.
+fn counting_on(walked: &Walked, limits: &Limits) -> Observer {
+    let (walks, states, watch) = (walked.reach.walks, walked.searches.states, limits.watch.clone());
+    Observer::by(move |now| {
+        watch.each()(&Progress { generated: walks, unique: states + now.unique, ..*now });
+    })
 }
 
 fn plans_along(start: &Start, first_batch: usize) -> Vec<Plan> {

@@ -90,10 +90,12 @@ struct Origin {
 /// The starts of each kind of search.
 #[derive(Default)]
 pub struct Starts {
+    /// Exposing scenarios with their own number of brokers.
+    pub own_size: Vec<Start>,
     /// Exposing scenarios in a larger cluster.
     pub among_bystanders: Vec<Start>,
-    /// Exposing scenarios in which every broker plays.
-    pub whole: Vec<Start>,
+    /// The smallest of those with every broker playing, if a case needs a larger cluster.
+    pub enlarged: Vec<Start>,
     /// The failures of a lead, and a further one.
     pub further: Vec<Start>,
     /// How often a case that was met got no start, because its lead is too large or it has none.
@@ -104,8 +106,12 @@ impl Starts {
     /// Adds the starts that a scenario has in clusters of growing size.
     fn add(&mut self, known: &Exposing, starts_of: impl Fn(&Exposing) -> Vec<Start>) {
         let mut all = starts_of(known);
-        if let Some(smallest) = all.first() {
-            smallest.without_bystanders().add_to(&mut self.whole);
+        match all.first() {
+            Some(start) if start.has_bystanders() => {
+                start.without_bystanders().add_to(&mut self.enlarged);
+            }
+            Some(start) => start.clone().add_to(&mut self.own_size),
+            None => {}
         }
 
         if known.scope.bounds.interleaving == Interleaving::Full {
@@ -140,9 +146,12 @@ impl Walks {
             }
         }
 
-        // Every scenario gets its small clusters before any gets a large one.
-        starts.among_bystanders.sort_by_key(|start| start.scope.bounds.brokers);
-        starts.whole.sort_by_key(|start| start.scope.bounds.brokers);
+        // The states may not suffice for all. So every scenario gets its small clusters before any
+        // gets a large one, and those in which the change is seen to act come first.
+        let turn = |start: &Start| (start.scope.bounds.brokers, self.distance_from(start, limits));
+        for kind in [&mut starts.own_size, &mut starts.among_bystanders, &mut starts.enlarged] {
+            kind.sort_by_cached_key(turn);
+        }
 
         self.add_further_failures(&walked.leads, &mut starts);
         starts
@@ -168,9 +177,9 @@ impl Walks {
             growths.extend(origin.growth.run_ups());
         }
 
-        // The broker that the rule names may have to be the first leader, or its follower.
+        // The brokers that the rule names may need any role in the scenario.
         if self.protocol.rules().reads(Knowledge::Id) {
-            let in_each_role = |growth: Growth| [1, origin.brokers].map(|n| growth.led_by(n));
+            let in_each_role = |growth: Growth| (1..=origin.brokers).map(move |n| growth.led_by(n));
             growths = growths.into_iter().flat_map(in_each_role).collect();
         }
         growths
@@ -237,6 +246,20 @@ impl Walks {
         let mut batch = Batch::new(&system, 0, LONGEST, Random::new(self.seed, 0));
         batch.run(&[], WALKS_TO_MEET, &|| true);
         batch.best.is_some_and(|best| best.distance == ON_TARGET)
+    }
+
+    /// How near a few walks from a start come to its case. All other facts count as equally far.
+    fn distance_from(&self, start: &Start, limits: &Limits) -> u32 {
+        const FAR: u32 = WITHOUT_EFFECT + 1;
+
+        let gauge = Arc::new(Gauge::new(&self.aim, start.target));
+        let system = self.system(&self.protocol, &start.scope);
+        let later = system.starting_after(&start.way, start.settled_records);
+        let later = later.noting_deviations().gauged(&self.aim, &gauge);
+
+        let mut batch = Batch::new(&later, 0, LONGEST, Random::new(self.seed, 0));
+        batch.run(&[], WALKS_TO_MEET, &|| limits.reached().is_none());
+        batch.best.map_or(FAR, |best| best.distance.min(FAR))
     }
 
     fn aiming_at(&self, case: usize, scope: &Scope) -> System {

@@ -128,17 +128,18 @@ impl Walks {
     pub(super) fn starts(&self, walked: &Walked, limits: &Limits) -> Starts {
         let mut starts = Starts::default();
         for case in (0..self.aim.cases.len()).rev() {
-            let origin = self.origin(case, &walked.leads);
-            if origin.is_none() && walked.reach.met.contains(&case) {
-                starts.missing += self.aim.exposing.len() as u64;
-            }
-            let Some(origin) = origin else { continue };
-
             for known in &self.aim.exposing {
                 starts.add(known, |known| {
                     Vec::from_iter(self.after_lead(case, known, &walked.leads, limits))
                 });
             }
+
+            let Some(origin) = self.origin(case, &walked.leads) else {
+                if walked.reach.met.contains(&case) {
+                    starts.missing += self.aim.exposing.len() as u64;
+                }
+                continue;
+            };
             for growth in self.growths(&origin) {
                 for known in &self.aim.exposing {
                     starts.add(known, |known| self.healthy(&Origin { growth, ..origin }, known));

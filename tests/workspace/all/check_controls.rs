@@ -64,7 +64,8 @@ fn every_format_of_a_run_gives_the_same_verdict() {
 #[test]
 #[ignore = "slow"]
 fn a_sweep_leaves_out_a_scenario_whose_failure_the_flags_rule_out_and_says_so() {
-    let line = "run --fault obey-any-leader --max-states 5";
+    // The walks find no violation of this property.
+    let line = "run --fault obey-any-leader --max-states 5 --property hw-in-log";
     let searches_a_lag = |line: &str| {
         document(line)["runs"].as_array().unwrap().iter().any(|run| run["scenario"] == "isr-race")
     };

@@ -198,8 +198,12 @@ fn a_search_that_spills_and_is_resumed_says_the_same() {
     assert_bounded_by(&cut, "memory", exit::INCOMPLETE);
     let again = summary(&joined(&SAFE, &["--resume", &kept]));
     assert_eq!((again.code, &again.document), (whole.code, &whole.document));
+
+    // The resumed search has updated the checkpoint, up to its last level.
+    let depth = &serde_json::from_str::<Value>(&whole.document).unwrap()["runs"][0]["depth"];
     let human = run("check", &joined(&SAFE, &["--resume", &kept]));
-    assert!(human.out.contains("\nresumed after level 26 of a checkpoint\n"), "{}", human.out);
+    let resumed = format!("\nresumed after level {depth} of a checkpoint\n");
+    assert!(human.out.contains(&resumed), "{}", human.out);
 }
 
 /// Starts a search, and waits until it has a checkpoint.

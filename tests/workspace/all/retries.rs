@@ -104,6 +104,6 @@ fn every_edge_with_retries_agrees() {
 
 #[test]
 fn bounds_that_cannot_be_run_are_refused() {
-    let ran = run("check", &["run", "--scenario", "deletion", "--sends", "3", "--records", "6"]);
+    let ran = run("check", &["run", "--scenario", "deletion", "--sends", "3", "--acks", "1"]);
     assert!(ran.code != Some(exit::OK) && ran.err.contains("use --sends 0"), "{}", ran.err);
 }

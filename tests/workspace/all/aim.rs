@@ -121,6 +121,7 @@ fn a_rule_without_a_fault_of_its_own_is_searched_in_the_scenario_of_its_example(
         // A cluster can outgrow these.
         "hw != 1",
         "hw != 4",
+        "not (id = 1 and hw = 2)",
         // This broker must be the first leader.
         "not (id = 3 and hw = 2)",
         // This acts in the scenario itself, but harmlessly.

@@ -225,9 +225,7 @@ impl Walks {
                 for &min_isr in &min_isrs {
                     let scope = lead.scope.rebounded(Bounds { min_isr, ..bounds.clone() });
                     let scope = Scope { wrong_disks: scope.wrong_disks.map(|_| 0), ..scope };
-                    if starts.further.iter().all(|known| known.scope != scope) {
-                        starts.further.push(Start::initial(target, scope));
-                    }
+                    Start::initial(target, scope).add_to(&mut starts.further);
                 }
             }
         }
@@ -243,10 +241,7 @@ impl Walks {
     }
 
     fn is_met_within(&self, case: usize, scope: &Scope) -> bool {
-        let system = self.aiming_at(case, scope);
-        let mut batch = Batch::new(&system, 0, LONGEST, Random::new(self.seed, 0));
-        batch.run(&[], WALKS_TO_MEET, &|| true);
-        batch.best.is_some_and(|best| best.distance == ON_TARGET)
+        self.nearest_in(&self.aiming_at(case, scope), &|| true) == Some(ON_TARGET)
     }
 
     /// How near a few walks from a start come to its case. All other facts count as equally far.
@@ -257,10 +252,14 @@ impl Walks {
         let system = self.system(&self.protocol, &start.scope);
         let later = system.starting_after(&start.way, start.settled_records);
         let later = later.noting_deviations().gauged(&self.aim, &gauge);
+        self.nearest_in(&later, &|| limits.reached().is_none()).unwrap_or(FAR).min(FAR)
+    }
 
-        let mut batch = Batch::new(&later, 0, LONGEST, Random::new(self.seed, 0));
-        batch.run(&[], WALKS_TO_MEET, &|| limits.reached().is_none());
-        batch.best.map_or(FAR, |best| best.distance.min(FAR))
+    /// How near a few walks come to the target of a gauged system.
+    fn nearest_in(&self, system: &System, goes_on: &dyn Fn() -> bool) -> Option<u32> {
+        let mut batch = Batch::new(system, 0, LONGEST, Random::new(self.seed, 0));
+        batch.run(&[], WALKS_TO_MEET, goes_on);
+        batch.best.map(|best| best.distance)
     }
 
     fn aiming_at(&self, case: usize, scope: &Scope) -> System {

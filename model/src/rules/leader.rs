@@ -8,6 +8,7 @@ use super::{
     FENCED_LEADER_EPOCH, NOT_ENOUGH_REPLICAS, NOT_ENOUGH_REPLICAS_AFTER_APPEND,
     OFFSET_OUT_OF_RANGE, UNKNOWN_LEADER_EPOCH,
 };
+use crate::producers::IN_FLIGHT;
 
 /// How a leader handles an incoming acks=all produce.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -210,7 +211,7 @@ pub fn loaded_offset(hw: u8, leo: u8) -> Option<u8> {
 /// Rule A8: a retry repeats one of the last five batches, since a producer has at most five in
 /// flight.
 pub fn is_retry(sequence: u8, next: u8) -> bool {
-    sequence < next && next - sequence <= 5
+    sequence < next && next - sequence <= IN_FLIGHT
 }
 
 /// Rule A8: the response to a retry waits until the first copy of the batch is committed.

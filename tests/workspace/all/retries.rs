@@ -105,5 +105,9 @@ fn every_edge_with_retries_agrees() {
 #[test]
 fn bounds_that_cannot_be_run_are_refused() {
     let ran = run("check", &["run", "--scenario", "deletion", "--sends", "3", "--acks", "1"]);
-    assert!(ran.code != Some(exit::OK) && ran.err.contains("use --sends 0"), "{}", ran.err);
+    assert!(ran.code != Some(exit::OK) && ran.err.contains("remove --acks"), "{}", ran.err);
+
+    // This scenario has weak acks of its own.
+    let ran = run("check", &["run", "--scenario", "lag", "--sends", "2", "--deletions", "1"]);
+    assert!(ran.code != Some(exit::OK) && ran.err.contains("require --acks all"), "{}", ran.err);
 }

@@ -161,6 +161,10 @@ impl<D: Storage> Cluster<D> {
     ) -> Result<Self, AdapterError> {
         // klog's safeguards need the ELR, so the bounds decide whether they are in force.
         let rule_set = rule_set.within(bounds);
+        if rule_set.has_safeguards() && bounds.elr == bounds::Elr::Off {
+            return Err(AdapterError::not_enabled("the code has no safeguards without the ELR"));
+        }
+
         let &Bounds { brokers, interleaving, clock, .. } = bounds;
         let storage_root = D::home()?;
         let controller = initial_controller(rule_set, bounds, elections);

@@ -14,7 +14,7 @@ use klog_search::system::scope::Scope;
 use klog_search::text::{self, counted};
 use klog_search::{Engine, Files, Limits, Observer, scenario};
 use klog_trace::Acks;
-use klog_trace::bounds::{Bounds, Budget, Clock};
+use klog_trace::bounds::{Bounds, Budget, Clock, Elr};
 use klog_trace::property::Property::{self, DataLoss, ReadDataLoss};
 use klog_trace::property::{Checked, Kind};
 use klog_trace::witness::Witness::{
@@ -41,6 +41,11 @@ pub fn validate(scope: &Scope) -> Result<(), String> {
     let bounds = &scope.bounds;
     if bounds.spares >= bounds.brokers {
         return Err("every broker is a spare; lower --spares or raise --brokers".into());
+    }
+    // The real controller has no safeguards without the ELR, so a search with them would check
+    // rules that nothing runs.
+    if scope.wrong_disks.is_some() && bounds.elr == Elr::Off {
+        return Err("wrong disks and epoch starts need the ELR; use --elr on".into());
     }
     // Any N failures take several searches, each of which has the kinds that fit it.
     if scope.failures.is_some() {

@@ -198,15 +198,13 @@ impl Sweep {
         let (large, small): (Vec<_>, Vec<_>) =
             any_failures(resize).into_iter().partition(Stage::is_large);
         let mut stages: Vec<Stage> = Vec::new();
-        for stage in small.into_iter().chain(self.resized_scenarios(resize)).chain(large) {
+        for mut stage in small.into_iter().chain(self.resized_scenarios(resize)).chain(large) {
+            stage.scope.wrong_disks = stage.scope.wrong_disks.or(wrong_disks);
             // Leave out a stage that has nothing to check. The user's sizes can also make two
             // stages equal.
             if self.has_subject(&stage) && stages.iter().all(|known| known.scope != stage.scope) {
                 stages.push(stage);
             }
-        }
-        for stage in &mut stages {
-            stage.scope.wrong_disks = stage.scope.wrong_disks.or(wrong_disks);
         }
         self.put_relevant_first(&mut stages);
 
@@ -326,7 +324,7 @@ impl Sweep {
                 scope: resize_scope(scenario.scope()),
                 brokers: scenario.bounds.brokers,
             });
-            all.filter(|known| known.scope.bounds.spares < known.scope.bounds.brokers).collect()
+            all.filter(|known| subject::validate(&known.scope).is_ok()).collect()
         })
     }
 
@@ -671,6 +669,27 @@ pub fn size(scenario: &str, protocol: &str) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_cluster_with_the_elr_gets_wrong_disks() {
+        let stages = |fault, resize: &Resize<'_>, wrong_disks| {
+            let protocol = Protocol::full_klog().with_faults(&[fault]);
+            let sweep = Sweep { protocol, only: None, checks: Checks::Safety, symmetry: false };
+            sweep.stages(resize, wrong_disks)
+        };
+        let with_disks = stages(Fault::TruncateToHw, &|bounds| bounds, Some(1));
+        let without_elr = stages(Fault::TrustOwnDisk, &|own| Bounds { elr: Elr::Off, ..own }, None);
+        assert!(with_disks.len() > 20 && without_elr.len() > 20);
+
+        for stage in with_disks.iter().chain(&without_elr) {
+            let walked = stage.walks.iter().flat_map(|walks| {
+                walks.scopes.iter().chain(walks.aim.exposing.iter().map(|known| &known.scope))
+            });
+            for scope in walked.chain([&stage.scope]) {
+                assert!(scope.wrong_disks.is_none() || scope.bounds.elr == Elr::On, "{scope:?}");
+            }
+        }
+    }
 
     #[test]
     fn the_scenarios_of_known_faults_take_no_size_from_the_walks() {

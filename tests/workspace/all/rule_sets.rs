@@ -82,6 +82,35 @@ fn the_safeguards_of_klog_need_the_elr_unless_a_budget_asks_for_them() {
 }
 
 #[test]
+fn no_command_checks_safeguards_without_the_elr() {
+    for command in [
+        "run --elr off --wrong-disks 1",
+        "run --elr off --forced-elections 1 --failures 1",
+        "run --elr off --kept-starts 1 --engine walks",
+        "run --elr off --wrong-disks 0 --fault truncate-to-hw",
+        "run --scenario no-elr --wrong-disks 1",
+        "run --scenario wrong-disk --elr off",
+        "find false --scenario wrong-disk --elr off",
+    ] {
+        let refusal = refused(&command.split(' ').collect::<Vec<_>>());
+        assert!(refusal.contains("need the ELR; use --elr on"), "{command}: {refusal}");
+    }
+}
+
+#[test]
+fn a_trace_that_claims_safeguards_without_the_elr_is_refused() {
+    let system = System::new(Protocol::klog(), Bounds { elr: Elr::Off, ..outage() });
+    let purpose = Purpose { scenario: "elr", property: "committed-survives", verdict: "holds" };
+    let mut trace = record(&system, &[Action::Produce { broker: 1, acks: Acks::All }], &purpose);
+    assert!(klog_conform::replay(&trace).is_ok());
+
+    trace.header.rules.as_mut().unwrap().safeguards = true;
+    trace.header.fingerprint = trace.fingerprint();
+    let refusal = klog_conform::replay(&trace).unwrap_err().to_string();
+    assert!(refusal.contains("no safeguards without the ELR"), "{refusal}");
+}
+
+#[test]
 fn a_header_decodes_to_the_rules_that_were_in_force() {
     let fault = [Fault::TruncateToHw];
     for (protocol, spelled) in [

@@ -342,7 +342,8 @@ impl ModelArgs {
                     .into(),
             );
         }
-        subject::validate(&Scope::new(bounds.clone(), self.failures))?;
+        let scope = Scope::new(bounds.clone(), self.failures);
+        subject::validate(&scope.with_wrong_disks(scenario.scope().wrong_disks))?;
         Ok((scenario, protocol, bounds))
     }
 

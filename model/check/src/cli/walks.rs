@@ -6,6 +6,7 @@ use klog_search::report::{Job, Report};
 use klog_search::system::scope::Scope;
 use klog_search::walks::{SOME_WRONG_DISKS, Sizes, USUAL_COUNT, Walks, can_reach};
 use klog_search::{Goal, Limits};
+use klog_trace::bounds::Elr;
 use klog_trace::property::Property;
 use klog_trace::usage::spelled;
 
@@ -62,7 +63,7 @@ pub fn walk(command: &Run, jobs: &[Job], limits: &Limits) -> Result<Report, Usag
     // `draw` picks random cluster sizes and budgets, and the closure applies the flags to each.
     let resize = |bounds| command.model.apply(bounds);
     let mut scopes = if allows_any_failure {
-        Sizes::ANY.draw(seed, &resize, &wrong_disks(command, job.only))
+        Sizes::ANY.draw(seed, &resize, &wrong_disks(command, job))
     } else {
         jobs.iter().map(Job::scope).collect()
     };
@@ -100,14 +101,15 @@ pub fn walk(command: &Run, jobs: &[Job], limits: &Limits) -> Result<Report, Usag
     refusal::review(walks::run(scenario, &walks, &Limits { watch, ..limits.clone() }))
 }
 
-/// Returns the budgets of wrong disks to draw from. Only klog has rules for wrong disks, and only
-/// some properties allow for them.
-fn wrong_disks(command: &Run, only: Option<&str>) -> Vec<Option<u8>> {
-    let applies = only.and_then(Property::by_id).and_then(|property| property.applies_with(1));
+/// Returns the budgets of wrong disks to draw from. Only klog with the ELR has rules for wrong
+/// disks, and only some properties allow for them.
+fn wrong_disks(command: &Run, job: &Job) -> Vec<Option<u8>> {
+    let applies = job.only.and_then(Property::by_id).and_then(|property| property.applies_with(1));
     let base = names::parts(&command.model.protocol)[0];
     let is_klog = spelled(base, [KLOG, FULL_KLOG]).is_some();
+    let has_elr = job.bounds.elr == Elr::On;
     match command.disks() {
-        None if is_klog && applies != Some(false) => SOME_WRONG_DISKS.into(),
+        None if is_klog && has_elr && applies != Some(false) => SOME_WRONG_DISKS.into(),
         given => vec![given],
     }
 }

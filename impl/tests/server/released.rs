@@ -50,3 +50,8 @@ fn metadata_version_4_opens_whole() {
 fn metadata_version_5_opens_whole() {
     opens_whole("20e97c4");
 }
+
+#[test]
+fn metadata_version_6_opens_whole() {
+    opens_whole("2f37041");
+}

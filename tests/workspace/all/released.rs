@@ -27,7 +27,7 @@ fn formats(files: &[String]) -> Vec<u64> {
 #[test]
 fn traces_of_every_format_keep_their_bytes_and_replay() {
     let traces = samples("/traces/");
-    assert_eq!(formats(&traces), [1, 2, 3, 4, 5, 6]);
+    assert_eq!(formats(&traces), [1, 2, 3, 4, 5, 6, 7]);
 
     for file in &traces {
         let trace = Trace::parse(&read(file)).unwrap();
@@ -64,7 +64,7 @@ fn a_trace_keeps_the_rules_that_it_was_recorded_with() {
 fn process_logs_of_every_format_are_accepted_to_their_end() {
     assert_eq!(formats(&samples("/process-logs/")), [1, 2, 3, 4, 5]);
 
-    for release in ["d1216bd", "159bd1e", "0f2bed2", "a0cc7f3", "8ba2680", "20e97c4"] {
+    for release in ["d1216bd", "159bd1e", "0f2bed2", "a0cc7f3", "8ba2680", "20e97c4", "2f37041"] {
         let folder = format!("tests/released/{release}/process-logs");
         let accepted = run("conform", &["accept", &folder, "--format", "json"]);
         assert_eq!(accepted.code, Some(exit::OK), "{release}: {}", accepted.err);
@@ -76,6 +76,12 @@ fn process_logs_of_every_format_are_accepted_to_their_end() {
         let document: Value = serde_json::from_str(&accepted.out).unwrap();
         assert_eq!(document["events"], events, "{release}");
     }
+}
+
+#[test]
+fn a_trace_of_a_searched_replica_is_explained() {
+    let explained = run("check", &["explain", "tests/released/2f37041/searched-backup.jsonl"]);
+    assert!(explained.out.contains("The leader b3 truncated it in step 9"), "{}", explained.err);
 }
 
 #[test]

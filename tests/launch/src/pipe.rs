@@ -19,6 +19,9 @@ const MOST_LINE_BYTES: usize = 1 << 20;
 /// How long a program may take to clean up after its input has ended.
 const GRACE: Duration = Duration::from_secs(10);
 
+/// How often a wait asks whether it is still wanted.
+const GLANCE: Duration = Duration::from_millis(100);
+
 /// A script that ends a process group and removes a folder once its own input ends. That happens
 /// however this process dies, and a paused broker could not notice it. `$1` is the group's leader,
 /// which gets ten seconds to end by itself, and `$2` is the folder.
@@ -43,6 +46,7 @@ pub struct Pipe {
     /// How the program has ended, once a response is missing for that reason.
     ending: Option<String>,
     has_failed: bool,
+    is_unwanted: Box<dyn Fn() -> bool + Send>,
 }
 
 /// Why there is no line.
@@ -91,7 +95,13 @@ impl Pipe {
             responses: BufReader::new(responses),
             ending: None,
             has_failed: false,
+            is_unwanted: Box::new(|| false),
         })
+    }
+
+    /// Makes a long wait for a line time out early, as soon as this is true.
+    pub fn give_up_if(&mut self, is_unwanted: impl Fn() -> bool + Send + 'static) {
+        self.is_unwanted = Box::new(is_unwanted);
     }
 
     /// Sends a line, and waits for the response. An error is one line for the user.
@@ -100,10 +110,24 @@ impl Pipe {
         line: &str,
         patience: Duration,
     ) -> Result<T, String> {
-        let deadline = Instant::now() + patience;
-        self.write(format!("{line}\n").as_bytes(), deadline);
+        self.send(&format!("{line}\n"), patience);
+        self.response(line, patience)
+    }
+
+    /// Sends whole lines. If there are several, they must fit into the pipe, because nobody reads
+    /// the responses meanwhile.
+    pub fn send(&mut self, lines: &str, patience: Duration) {
+        self.write(lines.as_bytes(), Instant::now() + patience);
+    }
+
+    /// Waits for the response to a line that has been sent.
+    pub fn response<T: DeserializeOwned>(
+        &mut self,
+        line: &str,
+        patience: Duration,
+    ) -> Result<T, String> {
         let what = || format!("its response to {}", shortened(line));
-        let response = self.line(&what, deadline, patience)?;
+        let response = self.line(&what, Instant::now() + patience, patience)?;
         serde_json::from_str(&response).map_err(|error| self.malformed(&response, &what(), &error))
     }
 
@@ -143,14 +167,18 @@ impl Pipe {
     fn read(&mut self, deadline: Instant) -> Result<Vec<u8>, Silence> {
         let mut line = Vec::new();
         loop {
-            if !self.has_said_more() && !wait_for(self.responses.get_ref(), PollFlags::IN, deadline)
+            while !self.has_said_more()
+                && !wait_for(self.responses.get_ref(), PollFlags::IN, Instant::now() + GLANCE)
             {
-                return Err(Silence::TimedOut);
+                if Instant::now() >= deadline || (self.is_unwanted)() {
+                    return Err(Silence::TimedOut);
+                }
             }
 
             let room = MOST_LINE_BYTES + 1 - line.len();
             match (&mut self.responses).take(room as u64).read_until(b'\n', &mut line) {
                 _ if line.len() > MOST_LINE_BYTES => return Err(Silence::TooLong),
+                Err(_) if Instant::now() >= deadline => return Err(Silence::TimedOut),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
                 _ if line.ends_with(b"\n") => return Ok(line),
                 _ => return Err(Silence::Ended),

@@ -10,14 +10,11 @@ use crate::action::Node;
 use crate::usage::plain_text;
 use crate::{is_default, json};
 
-/// The version of this format.
-pub const FORMAT: u8 = 1;
+/// The version of this format. A trace of an earlier version is also one of this version.
+pub const FORMAT: u8 = 2;
 
 /// The most brokers of a cluster.
 pub const MOST_BROKERS: usize = 5;
-
-/// The most records, failures or timers of a search.
-pub const MOST_OF_A_BUDGET: u8 = 100;
 
 /// What a replica asks of the world, beyond restarts and cut links.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -61,7 +58,7 @@ pub struct Size {
     pub failures: u8,
     /// How often a timer fires and changes something.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub timers: u8,
+    pub timers: u16,
 }
 
 /// The controller's word.
@@ -82,21 +79,34 @@ pub struct Metadata {
 pub struct View {
     /// The record at each offset of its log. An entry that is no record is 0.
     pub log: Vec<u8>,
+    /// The epoch of each entry, or nothing if the replica does not show them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub epochs: Vec<u64>,
     /// How many of those entries it holds to be committed.
-    pub hw: u8,
+    pub hw: u64,
     /// The epoch in which it believes that it leads.
-    pub leads: Option<u8>,
+    pub leads: Option<u64>,
+}
+
+/// An entry of a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Entry {
+    /// Its record, or 0 if it has none.
+    pub record: u8,
+    /// Its epoch, if the replica shows that.
+    pub epoch: Option<u64>,
 }
 
 /// An acknowledgement to the producer.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
+#[serde(deny_unknown_fields)]
 pub struct Ack {
     /// The record, counted from 1.
     pub record: u8,
     /// Its offset, counted from 0.
-    pub offset: u8,
+    pub offset: u64,
 }
 
 /// What the world does in a step.
@@ -131,20 +141,34 @@ pub enum Action {
 }
 
 /// What is wrong at the end of a trace.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
 #[expect(missing_docs, reason = "each variant explains its fields")]
 pub enum Finding {
     /// The leader of the newest epoch lacks a record that was acknowledged at this offset.
-    Loss { leader: Node, record: u8, offset: u8 },
+    Loss { leader: Node, record: u8, offset: u64 },
+    /// Some broker has held the entry at this offset to be committed. This one lacks it, although
+    /// it leads the newest epoch, or holds that offset to be committed too.
+    LostCommit { broker: Node, offset: u64 },
     /// Two logs differ at an offset below both their high watermarks.
-    Divergence { one: Node, other: Node, offset: u8 },
+    Divergence { one: Node, other: Node, offset: u64 },
+    /// Two brokers have led one epoch.
+    TwoLeaders { one: Node, other: Node, epoch: u64 },
+    /// A broker holds or acknowledges a record that nobody has written.
+    Invention { broker: Node, record: u8 },
+    /// One write is committed or acknowledged at two offsets.
+    Repetition { record: u8, first: u64, second: u64 },
+    /// A leader's high watermark has fallen within its reign.
+    FallingHw { leader: Node, from: u64, to: u64 },
     /// The program has died in a step of this broker.
     Death { broker: Node, how: String },
     /// One of the user's invariants is violated.
     Invariant { name: String, expression: String },
-    /// No write is acknowledged after this many steps. The further steps are one attempt.
+    /// No write is acknowledged after this many steps, whatever timers fire. The further steps are
+    /// one attempt.
     Stall { after: usize },
+    /// No attempt has got a write acknowledged after this many steps, but a longer one might.
+    Undecided { after: usize },
 }
 
 /// The first line of a trace.
@@ -229,8 +253,41 @@ pub struct Trace {
 impl Size {
     /// A size with enough timers for an election or a heartbeat after each write and failure.
     pub fn of(brokers: Node, records: u8, failures: u8) -> Self {
-        let timers = records.saturating_add(failures).saturating_add(2);
+        let timers = u16::from(records) + u16::from(failures) + 2;
         Self { brokers, records, failures, timers }
+    }
+}
+
+impl View {
+    /// The entry at an offset.
+    #[inline]
+    pub fn entry(&self, offset: u64) -> Option<Entry> {
+        let index = usize::try_from(offset).ok()?;
+        Some(Entry { record: *self.log.get(index)?, epoch: self.epochs.get(index).copied() })
+    }
+
+    /// Whether the log has this record at its offset.
+    #[inline]
+    pub fn has(&self, ack: Ack) -> bool {
+        self.entry(ack.offset).is_some_and(|entry| entry.record == ack.record)
+    }
+
+    /// All entries of the log.
+    #[inline]
+    pub fn entries(&self) -> impl Iterator<Item = Entry> {
+        (0..).map_while(|offset| self.entry(offset))
+    }
+
+    /// How many entries of the log are below the high watermark.
+    #[inline]
+    pub fn committed(&self) -> usize {
+        self.hw.min(self.log.len() as u64) as usize
+    }
+
+    /// How many of these entries the log begins with.
+    #[inline]
+    pub fn shared(&self, entries: impl Iterator<Item = Entry>) -> usize {
+        self.entries().zip(entries).take_while(|(own, other)| own == other).count()
     }
 }
 
@@ -283,14 +340,32 @@ impl Action {
 }
 
 impl Finding {
+    /// The properties that every search checks.
+    pub const PROPERTIES: [&str; 9] = [
+        "acknowledged-survives",
+        "committed-survives",
+        "logs-agree",
+        "one-leader-an-epoch",
+        "only-written-records",
+        "one-offset-a-write",
+        "hw-never-falls",
+        "keeps-running",
+        "acknowledges-again",
+    ];
+
     /// The name of the property that fails.
     pub fn property(&self) -> &str {
         match self {
             Self::Loss { .. } => "acknowledged-survives",
+            Self::LostCommit { .. } => "committed-survives",
             Self::Divergence { .. } => "logs-agree",
+            Self::TwoLeaders { .. } => "one-leader-an-epoch",
+            Self::Invention { .. } => "only-written-records",
+            Self::Repetition { .. } => "one-offset-a-write",
+            Self::FallingHw { .. } => "hw-never-falls",
             Self::Death { .. } => "keeps-running",
             Self::Invariant { name, .. } => name,
-            Self::Stall { .. } => "acknowledges-again",
+            Self::Stall { .. } | Self::Undecided { .. } => "acknowledges-again",
         }
     }
 }
@@ -310,7 +385,7 @@ impl Trace {
 
         let (number, first) = lines.next().unwrap_or((1, ""));
         let version = parse::<Value>(number, first)?["search"].clone();
-        if version != FORMAT {
+        if !(1..=FORMAT).any(|known| version == known) {
             return Err(format!("line {number}: the format is {version}; use a newer release"));
         }
         let header: Header = parse(number, first)?;
@@ -355,32 +430,71 @@ impl Trace {
         self.after(self.steps.len())
     }
 
+    /// The first step after which a broker holds this offset to be committed, with that broker and
+    /// its entry.
+    pub fn first_commit(&self, offset: u64) -> Option<(usize, Node, Entry)> {
+        self.views().find_map(|(step, broker, view)| {
+            Some((step, broker, view.entry(offset).filter(|_| offset < view.hw)?))
+        })
+    }
+
+    /// The first step after which a broker leads this epoch.
+    pub fn first_lead(&self, leader: Node, epoch: u64) -> Option<usize> {
+        let mut views = self.views();
+        let first = views.find(|(_, broker, view)| *broker == leader && view.leads == Some(epoch));
+        first.map(|(step, ..)| step)
+    }
+
+    /// What each broker shows after each step, in order.
+    fn views(&self) -> impl Iterator<Item = (usize, Node, &View)> {
+        (0..=self.steps.len()).flat_map(|step| {
+            (1..).zip(&self.after(step).brokers).map(move |(broker, view)| (step, broker, view))
+        })
+    }
+
     fn shows_its_finding(&self) -> bool {
         let view = |broker: Node| self.end().brokers.get(usize::from(broker).wrapping_sub(1));
-        let entry = |broker, offset: u8| view(broker)?.log.get(usize::from(offset));
+        let entry = |broker, offset| view(broker)?.entry(offset);
+        let is_acknowledged = |ack| self.steps.iter().any(|step| step.ack.contains(&ack));
 
         match self.header.finding {
             Finding::Loss { leader, record, offset } => {
                 let ack = Ack { record, offset };
-                let is_acknowledged = self.steps.iter().any(|step| step.ack.contains(&ack));
-                is_acknowledged && view(leader).is_some() && entry(leader, offset) != Some(&record)
+                is_acknowledged(ack) && view(leader).is_some_and(|view| !view.has(ack))
             }
+            Finding::LostCommit { broker, offset } => view(broker)
+                .zip(self.first_commit(offset))
+                .is_some_and(|(view, (.., committed))| view.entry(offset) != Some(committed)),
             Finding::Divergence { one, other, offset } => entry(one, offset)
                 .zip(entry(other, offset))
                 .is_some_and(|(one, other)| one != other),
+            Finding::TwoLeaders { one, other, epoch } => {
+                one != other
+                    && self.first_lead(one, epoch).and(self.first_lead(other, epoch)).is_some()
+            }
+            Finding::Invention { broker, record } => {
+                let mut acks = self.steps.iter().flat_map(|step| &step.ack);
+                let is_acknowledged = acks.any(|ack| ack.record == record);
+                view(broker).is_some_and(|view| is_acknowledged || view.log.contains(&record))
+            }
+            Finding::Repetition { record, first, second } => {
+                [first, second].into_iter().all(|offset| {
+                    is_acknowledged(Ack { record, offset })
+                        || self.first_commit(offset).is_some_and(|(.., at)| at.record == record)
+                })
+            }
+            Finding::FallingHw { leader, to, .. } => view(leader).is_some_and(|view| view.hw == to),
             Finding::Death { broker, .. } => view(broker).is_some(),
             Finding::Invariant { .. } => true,
-            Finding::Stall { after } => after <= self.steps.len(),
+            Finding::Stall { after } | Finding::Undecided { after } => after <= self.steps.len(),
         }
     }
 }
 
 impl Header {
     fn is_sound(&self) -> bool {
-        let Size { brokers, records, failures, timers } = self.size;
-        (1..=MOST_BROKERS).contains(&brokers.into())
-            && self.start.brokers.len() == usize::from(brokers)
-            && records.max(failures).max(timers) <= MOST_OF_A_BUDGET
+        let brokers = usize::from(self.size.brokers);
+        (1..=MOST_BROKERS).contains(&brokers) && self.start.brokers.len() == brokers
     }
 }
 

@@ -1,18 +1,22 @@
-//! Tells the trace of a user's own replica: a sentence for each step, and what went wrong.
+//! Tells the trace of a user's own replica, with a sentence for each step.
 
-use std::fmt::Write as _;
+mod finding;
 
 use klog_trace::action::Node;
-use klog_trace::searched::{Ack, Action, Cluster, Finding, Metadata, Size, Step, Trace, View};
-use klog_trace::usage::counted;
+use klog_trace::searched::{Action, Cluster, Entry, Metadata, Step, Trace, View};
 use serde_json::Value;
 use textwrap::{Options, WordSplitter};
 
 use crate::table::{Replica, Row, Table};
 use crate::text::{brokers, listed, values};
+use finding::ending;
+pub use finding::{explanation, headline, symptom};
 
 /// A sentence shows at most this many characters of a message.
 const MESSAGE_WIDTH: usize = 160;
+
+/// A table shows only this many entries of a log.
+const LONGEST_LOG: usize = 12;
 
 /// A finding, with its table and explanation, in at most `width` columns.
 pub fn told(trace: &Trace, width: usize) -> String {
@@ -25,9 +29,20 @@ pub fn told(trace: &Trace, width: usize) -> String {
     format!("{headline}\n{table}{}", wrap(&explanation(trace)))
 }
 
-/// The steps as a table of at most `width` columns.
+/// The steps as a table of at most `width` columns. The ticks of one timer share a row.
 pub fn table(trace: &Trace, width: usize) -> String {
-    let rows = (1..).zip(sentences(trace)).map(|(number, sentence)| {
+    let steps: Vec<(usize, String)> = (1..).zip(sentences(trace)).collect();
+    let is_repeated = |(one, said): &(usize, String), (next, says): &(usize, String)| {
+        matches!(trace.steps[*one].action, Action::Timer { .. })
+            && said == says
+            && trace.after(*one) == trace.after(*next)
+    };
+
+    let rows = steps.chunk_by(is_repeated).map(|equal| {
+        let (number, mut sentence) = equal[0].clone();
+        if equal.len() > 1 {
+            sentence = format!("{sentence} ({} times)", equal.len());
+        }
         let cluster = trace.after(number);
         let isr = cluster.controller.as_ref().map(|metadata| metadata.isr.clone());
         Row { number, sentence, replicas: replicas(cluster), isr }
@@ -38,7 +53,7 @@ pub fn table(trace: &Trace, width: usize) -> String {
 /// The role, log and high watermark of each broker.
 pub fn replicas(cluster: &Cluster) -> Vec<Replica> {
     let newest = match &cluster.controller {
-        Some(metadata) => Some(metadata.epoch),
+        Some(metadata) => Some(metadata.epoch.into()),
         None => cluster.brokers.iter().filter_map(|view| view.leads).max(),
     };
     let replica = |view: &View| Replica {
@@ -47,15 +62,26 @@ pub fn replicas(cluster: &Cluster) -> Vec<Replica> {
             epoch if epoch == newest => "leader",
             Some(_) => "zombie",
         },
-        log: log(&view.log),
+        log: log(view),
         hw: view.hw.to_string(),
     };
     cluster.brokers.iter().map(replica).collect()
 }
 
-fn log(entries: &[u8]) -> String {
-    let words: Vec<String> = entries.iter().copied().map(entry).collect();
-    format!("[{}]", words.join(" "))
+fn log(view: &View) -> String {
+    let hidden = view.log.len().saturating_sub(LONGEST_LOG);
+    let start = (hidden > 0).then(|| format!("({hidden} more)"));
+    let cells: Vec<String> =
+        start.into_iter().chain(view.entries().skip(hidden).map(cell)).collect();
+    format!("[{}]", cells.join(" "))
+}
+
+/// An entry without a record is known by its epoch.
+fn cell(Entry { record, epoch }: Entry) -> String {
+    match epoch {
+        Some(epoch) if record == 0 => format!("e{epoch}"),
+        _ => entry(record),
+    }
 }
 
 pub(crate) fn entry(record: u8) -> String {
@@ -140,11 +166,12 @@ fn effects(trace: &Trace, index: usize) -> Vec<String> {
         effects.push(format!("leads e{epoch}"));
     }
 
-    let kept = before.log.iter().zip(&after.log).take_while(|(old, new)| old == new).count();
-    let mut truncated = before.log[kept..].to_vec();
-    truncated.retain(|record| *record != 0);
-    if !truncated.is_empty() {
-        effects.push(format!("TRUNCATES {}", values(&truncated)));
+    let truncated = &before.log[after.shared(before.entries())..];
+    let records: Vec<u8> = truncated.iter().copied().filter(|record| *record != 0).collect();
+    if !records.is_empty() {
+        effects.push(format!("TRUNCATES {}", values(&records)));
+    } else if !truncated.is_empty() {
+        effects.push("TRUNCATES its log".to_owned());
     }
 
     if let Some(isr) = &step.proposes {
@@ -155,16 +182,6 @@ fn effects(trace: &Trace, index: usize) -> Vec<String> {
         effects.push(format!("ACKNOWLEDGES {}", values(&records)));
     }
     effects
-}
-
-fn ending(finding: &Finding) -> Option<String> {
-    Some(match finding {
-        Finding::Loss { record, .. } => format!(", so v{record} is LOST"),
-        Finding::Divergence { .. } => ", so the logs DIVERGE".to_owned(),
-        Finding::Death { .. } => ", and DIES".to_owned(),
-        Finding::Invariant { name, .. } => format!(", so {} is VIOLATED", plain(name)),
-        Finding::Stall { .. } => return None,
-    })
 }
 
 /// A message on one short line of ASCII. A field that names its kind comes first.
@@ -208,135 +225,4 @@ pub(crate) fn plain(text: &str) -> String {
 
 pub(crate) fn view(cluster: &Cluster, broker: Node) -> &View {
     &cluster.brokers[usize::from(broker) - 1]
-}
-
-/// Names a size, as in `3 brokers, 1 record and 2 failures`.
-pub fn size(Size { brokers, records, failures, timers }: Size) -> String {
-    let mut parts = vec![
-        counted(brokers.into(), "brokers"),
-        counted(records.into(), "records"),
-        counted(failures.into(), "failures"),
-    ];
-    if timers > 0 {
-        parts.push(counted(timers.into(), "timers"));
-    }
-    listed(&parts)
-}
-
-/// The finding in one sentence.
-pub fn headline(trace: &Trace) -> String {
-    let what = match &trace.header.finding {
-        Finding::Loss { .. } => "An acknowledged record is LOST in".to_owned(),
-        Finding::Divergence { .. } => "Two logs DIVERGE in".to_owned(),
-        Finding::Death { .. } => "The replica DIES in".to_owned(),
-        Finding::Invariant { name, .. } => format!("The invariant {} is VIOLATED in", plain(name)),
-        // The size includes the writes of the attempt, so it would only mislead.
-        Finding::Stall { after } => {
-            return format!("The replica STALLS after {}.", counted(*after as u64, "steps"));
-        }
-    };
-    let steps = counted(trace.steps.len() as u64, "steps");
-    format!("{what} {steps}, with {}.", size(trace.header.size))
-}
-
-/// What has gone wrong, in a paragraph.
-pub fn explanation(trace: &Trace) -> String {
-    let last = trace.steps.len();
-    match trace.header.finding {
-        Finding::Loss { leader, record, offset } => loss(trace, leader, Ack { record, offset }),
-        Finding::Divergence { one, other, offset } => {
-            let at = |broker| entry(view(trace.end(), broker).log[usize::from(offset)]);
-            format!(
-                "At offset {offset}, b{one} has {} and b{other} has {}, and both hold that entry \
-                 to be committed.",
-                at(one),
-                at(other)
-            )
-        }
-        Finding::Death { broker, ref how } => {
-            format!("In step {last}, b{broker} {}.", plain(how).trim_end_matches('.'))
-        }
-        Finding::Invariant { ref expression, .. } => {
-            format!("After step {last}, this is false: {}", plain(expression))
-        }
-        Finding::Stall { after } => stall(trace, after),
-    }
-}
-
-/// Says where the record was acknowledged, and where each copy went.
-fn loss(trace: &Trace, leader: Node, ack: Ack) -> String {
-    let Ack { record, offset } = ack;
-    let has_it = |step: usize, broker: Node| {
-        view(trace.after(step), broker).log.get(usize::from(offset)) == Some(&record)
-    };
-    let last = trace.steps.len();
-    let acknowledged = trace.steps.iter().position(|step| step.ack.contains(&ack));
-    let acknowledged = acknowledged.expect("a trace shows its finding") + 1;
-    let mut text = format!("v{record} was acknowledged at offset {offset} in step {acknowledged}.");
-
-    let epoch = view(trace.end(), leader).leads;
-    let is_rival = |broker: &Node| *broker != leader && view(trace.end(), *broker).leads == epoch;
-    if let Some((rival, epoch)) = (1..=trace.header.size.brokers).find(is_rival).zip(epoch) {
-        let _ = write!(text, " Both b{rival} and b{leader} lead epoch {epoch}.");
-    }
-
-    let (keepers, others): (Vec<Node>, Vec<Node>) =
-        (1..=trace.header.size.brokers).partition(|broker| has_it(last, *broker));
-    let mut removals: Vec<(usize, Node)> = others
-        .iter()
-        .filter_map(|&broker| Some(((0..last).rfind(|step| has_it(*step, broker))? + 1, broker)))
-        .collect();
-    removals.sort_unstable();
-
-    if removals.iter().all(|(_, broker)| *broker != leader) {
-        let _ = write!(text, " The leader b{leader} never had it there.");
-    }
-    for (index, &(step, broker)) in removals.iter().enumerate() {
-        let is_last_copy = keepers.is_empty() && index + 1 == removals.len();
-        let who = if broker == leader { "The leader " } else { "" };
-        let what = if is_last_copy { "the last copy" } else { "it" };
-        let how = match trace.steps[step - 1].action {
-            Action::Restart { .. } => format!("lost {what} in its restart"),
-            Action::PowerLoss { .. } => format!("lost {what} with its power"),
-            _ => format!("truncated {what}"),
-        };
-        let _ = write!(text, " {who}b{broker} {how} in step {step}.");
-    }
-
-    text + &match keepers[..] {
-        [] if removals.is_empty() => " No broker ever had it there.".to_owned(),
-        [] => String::new(),
-        [keeper] => format!(" The last copy is on b{keeper}."),
-        _ => format!(" The last copies are on {}.", brokers(&keepers)),
-    }
-}
-
-fn stall(trace: &Trace, after: usize) -> String {
-    let is_shown = after < trace.steps.len();
-    let attempt = if is_shown { " The later steps are one of the attempts." } else { "" };
-    format!(
-        "After step {after}, nothing fails, no lag is checked and every message arrives, but \
-         {}.{attempt}",
-        symptom(trace)
-    )
-}
-
-/// What a stalled cluster fails to do.
-pub fn symptom(trace: &Trace) -> String {
-    let clusters = (0..=trace.steps.len()).map(|steps| trace.after(steps));
-    let highest = clusters.flat_map(|cluster| &cluster.brokers).filter_map(|view| view.leads).max();
-    let has_leader = match &trace.end().controller {
-        Some(metadata) => {
-            let leader = trace.end().brokers.get(usize::from(metadata.leader).wrapping_sub(1));
-            leader.is_some_and(|view| view.leads == Some(metadata.epoch))
-        }
-        None => highest.is_some() && trace.end().brokers.iter().any(|view| view.leads == highest),
-    };
-    match &trace.end().controller {
-        _ if has_leader => "a new write to the leader gets no `ack`".to_owned(),
-        Some(Metadata { leader, epoch, .. }) => {
-            format!("b{leader} does not say that it `leads` epoch {epoch}")
-        }
-        None => "no broker says that it `leads` the highest epoch so far".to_owned(),
-    }
 }

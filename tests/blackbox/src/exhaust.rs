@@ -7,9 +7,11 @@
 //! about the replica's code.
 
 mod by_stateright;
+mod rest;
 
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::ops::Range;
+use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
 
 use klog_trace::action::Node;
@@ -18,15 +20,16 @@ use levelwise::fingerprint::of_words;
 use levelwise::{Bound, Goal, Limits, Options, Progress, Sink, Space, search_with_progress};
 
 use crate::judge::Judge;
-use crate::oracle::{Halt, Halted};
-use crate::recovery::{is_at_rest, recovery};
+use crate::oracle::Halted;
+use crate::reach::Reach;
+use crate::recovery::{Outcome, recovery};
 use crate::script::{Setting, Way};
 use crate::world::{Image, Refusal, State, World};
+use rest::is_at_rest;
 
 /// The indices of the goals.
 const VIOLATION: usize = 0;
 const STALL: usize = 1;
-const ACKNOWLEDGED: usize = 2;
 
 /// A loss says more than a stall, so a search with a stall goes on to this many states.
 const STATES_AFTER_A_STALL: u64 = 2_000_000;
@@ -40,8 +43,16 @@ pub struct Exhausted {
     pub bound: Option<Bound>,
     /// How many steps were left out, because a link was full.
     pub left_out: u64,
-    pub has_acknowledged: bool,
+    pub reach: Reach,
     pub way: Option<Way>,
+}
+
+impl Exhausted {
+    /// The work has ended before the brokers have started.
+    pub fn before_the_start() -> Self {
+        let bound = Some(Bound::Interruption);
+        Self { states: 0, bound, left_out: 0, reach: Reach::default(), way: None }
+    }
 }
 
 pub struct Cluster {
@@ -52,11 +63,14 @@ pub struct Cluster {
 
 impl Cluster {
     pub fn search(&self, options: &Options, watch: &mut dyn FnMut(&Progress)) -> Exhausted {
-        let search = Search { cluster: self, limits: &options.limits };
+        let reach = Mutex::default();
+        let search = Search { cluster: self, limits: &options.limits, reach: &reach };
         let outcome = search_with_progress(&search, options, watch);
         if let Some(panic) = &outcome.panic {
             std::panic::resume_unwind(Box::new(panic.message.clone()));
         }
+
+        let reach = *reach.lock().expect("not poisoned");
 
         let path_to = |goal: usize| {
             let path = outcome.path(&search, outcome.goals[goal].1?);
@@ -67,17 +81,14 @@ impl Cluster {
             states: outcome.unique,
             bound: self.halted().or(outcome.bound()),
             left_out: outcome.counts.left_bounds,
-            has_acknowledged: outcome.counts.tallies[ACKNOWLEDGED] > 0,
+            reach,
             way,
         }
     }
 
     /// An oracle that has halted has withheld steps, whatever the engine says.
     fn halted(&self) -> Option<Bound> {
-        self.setting.oracle.halt().map(|halt| match halt {
-            Halt::Time => Bound::Time,
-            Halt::Questions | Halt::Error(_) => Bound::Interruption,
-        })
+        self.setting.oracle.halt().map(|_| Bound::Interruption)
     }
 
     /// Writes a state as a row, and returns the number of words.
@@ -85,9 +96,10 @@ impl Cluster {
         let brokers = usize::from(self.setting.size.brokers);
         let Image { leader, epoch, isr, version } = state.image;
         row[0] = u32::from_le_bytes([leader, epoch, isr, version]);
-        row[1] = u32::from_le_bytes([state.records, state.failures, state.timers, 0]);
+        let [low, high] = state.timers.to_le_bytes();
+        row[1] = u32::from_le_bytes([state.records, state.failures, low, high]);
         row[2] = state.proposals;
-        row[3] = state.acks;
+        row[3] = state.history;
 
         // Each broker's words overwrite the unused links of the one before it.
         let mut end = 4;
@@ -103,14 +115,14 @@ impl Cluster {
     fn unpack(&self, row: &[u32]) -> (State, u32) {
         let brokers = usize::from(self.setting.size.brokers);
         let [leader, epoch, isr, version] = row[0].to_le_bytes();
-        let [records, failures, timers, _] = row[1].to_le_bytes();
+        let [records, failures, low, high] = row[1].to_le_bytes();
         let mut state = State {
             image: Image { leader, epoch, isr, version },
             proposals: row[2],
-            acks: row[3],
+            history: row[3],
             records,
             failures,
-            timers,
+            timers: u16::from_le_bytes([low, high]),
             ..State::default()
         };
 
@@ -128,12 +140,14 @@ fn bit(from: Node, to: Node) -> u32 {
 }
 
 fn is_stalled(world: &mut World<'_>, state: &State) -> Result<bool, Halted> {
-    Ok(is_at_rest(world, state)? && recovery(world, state)?.has_failed)
+    Ok(is_at_rest(world, state)? && recovery(world, state)?.outcome != Outcome::Recovered)
 }
 
 struct Search<'a> {
     cluster: &'a Cluster,
     limits: &'a Limits,
+    /// The sum of what the workers have reached.
+    reach: &'a Mutex<Reach>,
 }
 
 struct Worker<'a> {
@@ -141,6 +155,15 @@ struct Worker<'a> {
     judge: Judge<'a>,
     reads_steps: bool,
     actions: Vec<Action>,
+    sum: &'a Mutex<Reach>,
+}
+
+impl Drop for Worker<'_> {
+    fn drop(&mut self) {
+        if let Ok(mut sum) = self.sum.lock() {
+            *sum += self.world.reach;
+        }
+    }
 }
 
 impl<'a> Space for Search<'a> {
@@ -154,6 +177,7 @@ impl<'a> Space for Search<'a> {
             judge: setting.judge(),
             reads_steps: Judge::reads_steps(&setting.invariants),
             actions: Vec::new(),
+            sum: self.reach,
         }
     }
 
@@ -166,7 +190,7 @@ impl<'a> Space for Search<'a> {
     }
 
     fn goals(&self) -> Vec<Goal> {
-        vec![Goal::always("violation"), Goal::always("stall"), Goal::tally("acknowledged")]
+        vec![Goal::always("violation"), Goal::always("stall")]
     }
 
     fn limit_after(&self, goal: usize) -> Option<u64> {
@@ -195,7 +219,7 @@ impl<'a> Space for Search<'a> {
         if self.judge(worker, &state, sink).is_break() || !sink.expands() {
             return;
         }
-        if self.expand(worker, &state, asleep, sink).is_err() {
+        if self.expand(worker, &state, asleep, sink).and(worker.world.oracle.check()).is_err() {
             self.limits.interrupted.store(true, Relaxed);
         }
     }
@@ -217,9 +241,6 @@ impl Search<'_> {
                 sink.hit(VIOLATION);
             }
             return Break(());
-        }
-        if is_open(ACKNOWLEDGED) && state.acks != 0 {
-            sink.hit(ACKNOWLEDGED);
         }
         if is_open(STALL)
             && self.cluster.seeks_stalls
@@ -269,7 +290,7 @@ impl Search<'_> {
         asleep: u32,
         sink: &mut impl Sink<Action>,
     ) -> Result<bool, Halted> {
-        let Worker { world, judge, reads_steps, actions } = worker;
+        let Worker { world, judge, reads_steps, actions, .. } = worker;
         let mut are_all_taken = true;
 
         for action in actions.drain(..) {

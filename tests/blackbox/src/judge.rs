@@ -1,50 +1,16 @@
 //! Says whether a state, or a step, is wrong.
 
+mod invariants;
+
 use klog_show::predicate::Invariant;
 use klog_trace::action::Node;
-use klog_trace::assignment::Assignment;
-use klog_trace::bounds::{Elr, Unclean};
-use klog_trace::searched::{Ack, Finding, MOST_BROKERS, View, Wants};
-use klog_trace::view::{BrokerState, Policy, Session};
-use klog_trace::{BrokerView, ClusterView, ControllerView, Image, Record, Role};
+use klog_trace::searched::{Ack, Finding, MOST_BROKERS};
 use levelwise::fingerprint::of_value;
 use rustc_hash::FxHashMap;
-use smallvec::SmallVec;
 
 use crate::world::{State, World};
-
-/// What an invariant can read of a replica, and of the controller if there is one.
-const SHOWN: [&str; 7] = [
-    "broker.id",
-    "broker.log",
-    "broker.leo",
-    "broker.hw",
-    "broker.leads",
-    "broker.epoch",
-    "committed",
-];
-const OF_CONTROLLER: [&str; 4] =
-    ["controller.leader", "controller.epoch", "controller.partition_epoch", "controller.isr"];
-
-/// Refuses an invariant that reads what the replica does not show, since it could pass falsely.
-pub fn require_shown(invariant: &Invariant, wants: &Wants) -> Result<(), String> {
-    let mut shown = SHOWN.to_vec();
-    if wants.controller {
-        shown.extend(OF_CONTROLLER);
-    }
-    if invariant.to_string().to_lowercase().replace(' ', "").contains("].epoch") {
-        let name = invariant.name();
-        return Err(format!("the invariant {name} reads a record's epoch, which is not shown"));
-    }
-    match invariant.fields().iter().find(|field| !shown.contains(&field.as_str())) {
-        Some(field) => Err(format!(
-            "the invariant {} reads {field}, but this replica shows only {}",
-            invariant.name(),
-            shown.join(", ")
-        )),
-        None => Ok(()),
-    }
-}
+pub use invariants::require_shown;
+use invariants::{as_the_model_shows_it, fits};
 
 pub struct Judge<'a> {
     invariants: &'a [Invariant],
@@ -91,6 +57,14 @@ impl<'a> Judge<'a> {
         let key = (before.map_or(0, |before| self.hash(world, before)), self.hash(world, state));
 
         let violated = self.violated.entry(key).or_insert_with(|| {
+            if let Some(invariant) = self.invariants.iter().find(|it| !fits(it, world, state)) {
+                let name = invariant.name();
+                world.oracle.fail(&format!(
+                    "shows an epoch or an offset above 255, which the invariant {name} cannot \
+                     read; leave that out, or show smaller numbers"
+                ));
+                return None;
+            }
             let before = before.map(|before| as_the_model_shows_it(world, before));
             let now = as_the_model_shows_it(world, state);
             self.invariants.iter().find(|invariant| !invariant.holds(before.as_ref(), &now))
@@ -107,83 +81,55 @@ impl<'a> Judge<'a> {
             let view = &world.broker(state, id).view;
             *hash = *self.views.entry(number).or_insert_with(|| of_value(view, 0));
         }
-        of_value(&(views, state.image, state.acks), 0)
+        of_value(&(views, state.image, state.history), 0)
     }
 }
 
 pub fn built_in_finding(world: &World<'_>, state: &State) -> Option<Finding> {
-    let mut views = SmallVec::<&View, MOST_BROKERS>::new();
-    for id in world.ids() {
-        let broker = world.broker(state, id);
-        if let Some(how) = &broker.death {
-            return Some(Finding::Death { broker: id, how: how.to_string() });
+    let history = world.history(state);
+    let of_each = |check: fn(&World<'_>, &State, Node) -> Option<Finding>| {
+        world.ids().find_map(|id| check(world, state, id))
+    };
+    of_each(own_finding)
+        .or_else(|| of_each(loss))
+        .or_else(|| history.finding.clone())
+        .or_else(|| of_each(lost_commit))
+}
+
+fn own_finding(world: &World<'_>, state: &State, id: Node) -> Option<Finding> {
+    let broker = world.broker(state, id);
+    let record = broker.last_record;
+    match &broker.finding {
+        Some(finding) => Some(Finding::clone(finding)),
+        None => (record > state.records).then_some(Finding::Invention { broker: id, record }),
+    }
+}
+
+fn loss(world: &World<'_>, state: &State, leader: Node) -> Option<Finding> {
+    if !world.is_leader(state, leader) {
+        return None;
+    }
+    let view = world.view(state, leader);
+    let &Ack { record, offset } = world.history(state).acks.iter().find(|ack| !view.has(**ack))?;
+    Some(Finding::Loss { leader, record, offset })
+}
+
+/// It is a divergence if another broker still shows the committed entry.
+fn lost_commit(world: &World<'_>, state: &State, broker: Node) -> Option<Finding> {
+    let (history, view) = (world.history(state), world.view(state, broker));
+    let owed = if world.is_leader(state, broker) { history.owed } else { 0 };
+    let needed = &history.committed[..view.committed().max(owed)];
+    let kept = view.shared(needed.iter().copied());
+    let (lost, offset) = (*needed.get(kept)?, kept as u64);
+
+    let shows_it = |other: &Node| {
+        let other = world.view(state, *other);
+        kept < view.committed().min(other.committed()) && other.entry(offset) == Some(lost)
+    };
+    Some(match world.ids().find(shows_it) {
+        Some(other) => {
+            Finding::Divergence { one: broker.min(other), other: broker.max(other), offset }
         }
-        views.push(&broker.view);
-    }
-
-    loss(world, state).or_else(|| divergence(&views))
-}
-
-fn loss(world: &World<'_>, state: &State) -> Option<Finding> {
-    for &Ack { record, offset } in world.acks(state) {
-        for leader in world.ids().filter(|id| world.is_leader(state, *id)) {
-            if world.broker(state, leader).view.log.get(usize::from(offset)) != Some(&record) {
-                return Some(Finding::Loss { leader, record, offset });
-            }
-        }
-    }
-    None
-}
-
-fn divergence(views: &[&View]) -> Option<Finding> {
-    for (one, first) in (1..).zip(views) {
-        for (other, second) in (one + 1..).zip(&views[usize::from(one)..]) {
-            let committed = first.hw.min(second.hw);
-            let mut entries = (0..committed).zip(first.log.iter().zip(&second.log));
-            if let Some((offset, _)) = entries.find(|(_, (left, right))| left != right) {
-                return Some(Finding::Divergence { one, other, offset });
-            }
-        }
-    }
-    None
-}
-
-/// The expression language reads the model's types. A record has the epoch 0 in them, a broker has
-/// an epoch only while it leads, and `committed` has the acknowledged records.
-fn as_the_model_shows_it(world: &World<'_>, state: &State) -> ClusterView {
-    let cluster = world.cluster(state);
-    let ids: Vec<Node> = world.ids().collect();
-    let registered = vec![BrokerState { epoch: 0, state: Session::Active }; ids.len()];
-
-    let mut image = Image::new(Assignment::of(ids), 1, registered);
-    if let Some(metadata) = cluster.controller {
-        image.leader = Some(metadata.leader);
-        image.leader_epoch = metadata.epoch;
-        image.partition_epoch = metadata.version;
-        image.isr = metadata.isr;
-    }
-
-    let brokers = cluster.brokers.iter().map(broker_view).collect();
-    let policy = Policy { elr: Elr::Off, unclean: Unclean::Forbidden };
-    let mut view = ClusterView::new(brokers, ControllerView::new(image, 0), policy);
-    for &Ack { record, offset } in world.acks(state) {
-        let committed = &mut view.ghost.committed;
-        committed.resize(committed.len().max(usize::from(offset) + 1), None);
-        committed[usize::from(offset)] = Some(record);
-    }
-    view
-}
-
-fn broker_view(view: &View) -> BrokerView {
-    let role = view.leads.map_or(Role::None, |epoch| Role::Leader {
-        epoch,
-        epoch_start: 0,
-        isr: Vec::new(),
-        pending: None,
-        followers: Vec::new(),
-        min_isr: 1,
-        known: Vec::new(),
-    });
-    let log = view.log.iter().map(|&value| Record { epoch: 0, value }).collect();
-    BrokerView { role, log, hw: view.hw, ..BrokerView::new(0) }
+        None => Finding::LostCommit { broker, offset },
+    })
 }

@@ -9,20 +9,25 @@
 //! | file | job |
 //! |---|---|
 //! | `plan.rs` | decides what to search, and gives the verdict |
+//! | `jobs.rs` | runs the parts of a plan side by side, and shortens what they find |
 //! | `replay.rs` | takes a recorded trace again |
 //! | `exhaust.rs`, `walks.rs` | search one size, breadth first or at random |
 //! | `script.rs` | follows, shortens and records a path |
 //! | `judge.rs`, `recovery.rs` | say whether a state is wrong, or stalled |
 //! | `world.rs` | takes the steps of a cluster |
+//! | `history.rs`, `reach.rs` | remember what was committed, and count what has happened |
 //! | `oracle.rs` | keeps the answers |
 //! | `exec.rs`, `replica.rs` | put a question to a program, or to a Rust type |
 
 pub mod exec;
 mod exhaust;
+mod history;
+mod jobs;
 mod judge;
 mod oracle;
 mod plan;
 mod program;
+mod reach;
 mod recovery;
 mod replay;
 mod replica;
@@ -31,12 +36,14 @@ mod script;
 mod walks;
 mod world;
 
+pub use jobs::News;
 pub use klog_show::predicate::Invariant;
-pub use klog_trace::searched::{Ack, Finding, Metadata, Size, Trace, View, Wants};
+pub use klog_trace::searched::{Finding, Metadata, Size, Trace, Wants};
 pub use plan::{Engine, Plan};
-pub use program::{Input, Letter, Output, Proposal, Subject};
+pub use program::{Input, Letter, Proposal, Subject};
+pub use reach::Reach;
 pub use replay::{Replayed, replay};
-pub use replica::Replica;
+pub use replica::{Ack, Output, Replica, View};
 pub use report::{Report, Run, Verdict, told};
 
 /// Explores every state of this size. `new` creates the broker with a given id.
@@ -45,7 +52,10 @@ pub use report::{Report, Run, Verdict, told};
 ///
 /// With the explanation, unless the search passes.
 #[track_caller]
-pub fn assert_safe<R: Replica>(new: impl Fn(u8) -> R + Send + Sync + 'static, size: Size) {
+pub fn assert_safe<R: Replica<N>, N: Into<u64> + 'static>(
+    new: impl Fn(u8) -> R + Send + Sync + 'static,
+    size: Size,
+) {
     let plan = Plan { size: Some(size), ..Plan::default() };
     match plan.search(&Subject::of(new), &|_| {}) {
         Ok(report) => assert!(report.verdict == Verdict::Passed, "\n{}", report.text(100)),

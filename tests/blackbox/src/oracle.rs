@@ -1,29 +1,34 @@
 //! Puts each question to the program once, and keeps the answer. Brokers' states, inputs, outputs
 //! and queues are known by their numbers from here on.
 
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Instant;
 
 use klog_launch::pipe::shortened;
 use klog_trace::action::Node;
-use klog_trace::searched::{Ack, View, Wants};
-use levelwise::fingerprint::of_value;
+use klog_trace::searched::{Ack, Finding, View, Wants};
 use levelwise::intern::Interner;
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value;
 use smallvec::SmallVec;
 
+use crate::history::History;
 use crate::program::{
-    Answer, Input, Letter, Output, Print, Program, Proposal, Subject, Trouble, UNBORN, broken,
+    Answer, Halt, Input, Print, Program, Proposal, Subject, Trouble, UNBORN, Watch, broken,
 };
+use crate::world::FLOOD;
 
-/// The most messages that a link holds.
-pub const LINK_CAPACITY: usize = 32;
+/// *Work* is counted in steps whose answers are known. Each input that the program takes counts as
+/// this many.
+pub const INPUT: u64 = 200;
 
-/// To see whether the program is deterministic, this many of the first questions are asked twice,
-/// and then one in [`AUDIT_INTERVAL`].
-const AUDITED_AT_FIRST: usize = 1_000;
-const AUDIT_INTERVAL: usize = 32;
+/// A program that has died must be started again.
+const DEATH: u64 = 300 * INPUT;
+
+/// To see whether the program is deterministic, questions are asked twice. That gets this many
+/// inputs at first, and then one in [`AUDIT_SHARE`].
+const AUDITED_AT_FIRST: u64 = 100;
+const AUDIT_SHARE: u64 = 32;
 
 /// A broker in one of its states.
 #[derive(Clone, PartialEq, Hash)]
@@ -32,35 +37,29 @@ pub struct Broker {
     state: Print,
     /// Brokers share equal views, of which there are few.
     pub view: Arc<View>,
-    /// How its program has died, if it has.
-    pub death: Option<Arc<String>>,
+    /// The highest record in its log, or in the acknowledgements of its last step.
+    pub last_record: u8,
+    /// What was wrong with its last step, whatever the other brokers do.
+    pub finding: Option<Arc<Finding>>,
 }
 
-/// An input, with its shape.
-#[derive(PartialEq, Hash)]
-pub struct Given {
-    pub input: Input<Print>,
-    /// See [`shape_of`]. Any input but a message has 0.
-    pub shape: u64,
-}
-
-/// A hash of a message's text without its numbers.
-pub fn shape_of(body: &Value) -> u64 {
-    let mut text = body.to_string();
-    text.retain(|c| !c.is_ascii_digit());
-    of_value(&text, 0)
-}
-
-/// An [`Output`] whose messages are the inputs of their receivers.
+/// What a broker does in a step. Its messages are the inputs of their receivers.
 #[derive(Default, PartialEq, Hash)]
+#[expect(clippy::struct_excessive_bools, reason = "a step can do any of these")]
 pub struct Deeds {
     pub send: SmallVec<(Node, u32), 4>,
     pub ack: Vec<Ack>,
     pub propose: Option<Proposal>,
+    /// Whether the input has had any effect.
+    pub is_change: bool,
+    pub takes_the_lead: bool,
+    /// Whether it shows further entries as committed, or acknowledges one.
+    pub commits: bool,
+    pub truncates: bool,
 }
 
 /// The numbers of a [`Broker`] and of its [`Deeds`].
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Effect {
     pub broker: u32,
     pub deeds: u32,
@@ -69,218 +68,85 @@ pub struct Effect {
 /// The oracle gives no new answers; [`Oracle::halt`] has the reason.
 pub struct Halted;
 
-#[derive(Clone)]
-pub enum Halt {
-    /// The program does not keep to the protocol.
-    Error(String),
-    Time,
-    Questions,
-}
-
 pub struct Oracle {
+    subject: Subject,
     pub wants: Wants,
     /// The size of the program's cluster.
-    pub count: Node,
+    count: Node,
     pub brokers: Interner<Broker>,
-    pub inputs: Interner<Given>,
+    pub inputs: Interner<Input<Print>>,
     pub deeds: Interner<Deeds>,
     /// Number 0 is the empty queue.
     pub queues: Interner<SmallVec<u32, 4>>,
-    /// Number 0 is the empty set.
-    pub acks: Interner<Vec<Ack>>,
-    interview: Mutex<Interview>,
+    /// Number 0 is the empty history.
+    pub histories: Interner<History>,
+    program: Box<dyn Program>,
+    watch: Watch,
+    work: AtomicU64,
+    most_work: AtomicU64,
+    is_halted: AtomicBool,
+    notes: Mutex<Notes>,
 }
 
-struct Interview {
-    program: Box<dyn Program>,
+#[derive(Default)]
+struct Notes {
     known: FxHashMap<(u32, u32), Effect>,
-    /// The number of each message that has been sent, by its sender and body.
-    messages: FxHashMap<(Node, Print), u32>,
     views: FxHashSet<Arc<View>>,
     /// The question before the last, for an audit.
     previous: Option<(u32, u32)>,
-    deadline: Option<Instant>,
-    most_questions: usize,
+    /// How many inputs the program has taken, and how many of them were for audits.
+    inputs: u64,
+    audited: u64,
     halt: Option<Halt>,
 }
 
 impl Oracle {
-    pub fn start(subject: &Subject, count: Node) -> Result<Self, String> {
-        let program = (subject.start)()?;
+    pub fn start(subject: &Subject, count: Node, watch: Watch) -> Result<Self, Halt> {
+        let program = (subject.start)(subject.key_order, Arc::clone(&watch))?;
         let oracle = Self {
+            subject: subject.clone(),
             wants: program.wants(),
             count,
             brokers: Interner::new(0),
             inputs: Interner::new(1),
             deeds: Interner::new(2),
             queues: Interner::new(3),
-            acks: Interner::new(4),
-            interview: Mutex::new(Interview {
-                program,
-                known: FxHashMap::default(),
-                messages: FxHashMap::default(),
-                views: FxHashSet::default(),
-                previous: None,
-                deadline: None,
-                most_questions: usize::MAX,
-                halt: None,
-            }),
+            histories: Interner::new(4),
+            program,
+            watch,
+            work: 0.into(),
+            most_work: u64::MAX.into(),
+            is_halted: false.into(),
+            notes: Mutex::default(),
         };
         oracle.queues.intern(SmallVec::new());
-        oracle.acks.intern(Vec::new());
+        oracle.histories.intern(History::default());
         Ok(oracle)
+    }
+
+    /// Lets other oracles use its processes.
+    pub fn rest(&self) {
+        self.program.rest();
+    }
+
+    /// An oracle that knows nothing yet, and that nobody stops.
+    pub fn afresh(&self) -> Result<Self, Halt> {
+        self.rest();
+        Self::start(&self.subject, self.count, Arc::new(|_| false))
     }
 
     /// The number of a broker that has had no input.
     pub fn unborn(&self, id: Node) -> u32 {
-        self.brokers.intern(Broker { id, state: UNBORN, view: Arc::default(), death: None })
+        let view = Arc::default();
+        self.brokers.intern(Broker { id, state: UNBORN, view, last_record: 0, finding: None })
     }
 
-    /// The number of an input that is no message.
-    pub fn number(&self, input: Input<Print>) -> u32 {
-        self.inputs.intern(Given { input, shape: 0 })
-    }
-
-    pub fn body(&self, body: Print) -> Value {
-        self.interview().program.body(body)
-    }
-
-    /// How many distinct questions have been asked.
-    pub fn questions(&self) -> usize {
-        self.interview().known.len()
-    }
-
-    /// Allows this many further questions, until the deadline.
-    pub fn allow(&self, questions: usize, deadline: Option<Instant>) {
-        let mut interview = self.interview();
-        interview.most_questions = interview.known.len().saturating_add(questions);
-        interview.deadline = deadline;
-        interview.halt.take_if(|halt| !matches!(halt, Halt::Error(_)));
-    }
-
-    pub fn halt(&self) -> Option<Halt> {
-        self.interview().halt.clone()
-    }
-
-    /// Fails if the program has broken the protocol.
-    pub fn is_sound(&self) -> Result<(), String> {
-        match self.halt() {
-            Some(Halt::Error(error)) => Err(error),
-            _ => Ok(()),
-        }
-    }
-
-    /// Ends the search, because the program does not keep to the protocol.
-    #[cold]
-    pub fn fail(&self, problem: &str) -> Halted {
-        self.interview().fail(broken(problem))
-    }
-
-    #[cold]
-    pub fn effect(&self, broker: u32, input: u32) -> Result<Effect, Halted> {
-        let mut interview = self.interview();
-        if let Some(effect) = interview.known.get(&(broker, input)) {
-            return Ok(*effect);
-        }
-        interview.may_ask()?;
-
-        let effect = self.ask(&mut interview, broker, input)?;
-        interview.known.insert((broker, input), effect);
-
-        // A question in between shows any state that the program does not write out.
-        let asked = interview.known.len();
-        if let Some((broker, input)) = interview.previous.replace((broker, input))
-            && (asked <= AUDITED_AT_FIRST || asked.is_multiple_of(AUDIT_INTERVAL))
-        {
-            self.ask_again(&mut interview, broker, input)?;
-        }
-        Ok(effect)
-    }
-
-    /// Asks a known question again, and fails if the answer differs.
-    pub fn confirm(&self, broker: u32, input: u32) -> Result<(), Halted> {
-        self.ask_again(&mut self.interview(), broker, input)
-    }
-
-    fn ask_again(&self, interview: &mut Interview, broker: u32, input: u32) -> Result<(), Halted> {
-        let first = interview.known[&(broker, input)];
-        let second = self.ask(interview, broker, input)?;
-        let is_fatal = |effect: Effect| self.brokers.get(effect.broker).value.death.is_some();
-        if first == second || is_fatal(first) && is_fatal(second) {
-            return Ok(());
-        }
-
-        let part = if first.deeds == second.deeds { "state" } else { "output" };
-        let question = self.spelled(interview, broker, input);
-        Err(interview.fail(broken(&format!(
-            "answers one question in two ways: its {part} differs after {question}; remove its \
-             clocks and randomness, and put all that it remembers into its state or digest"
-        ))))
-    }
-
-    fn ask(&self, interview: &mut Interview, broker: u32, input: u32) -> Result<Effect, Halted> {
-        let before = &self.brokers.get(broker).value;
-        let given = &self.inputs.get(input).value;
-
-        let (after, deeds) = match interview.program.take(before.id, before.state, &given.input) {
-            Ok(Answer { state, output, view }) => {
-                if let Some(problem) = self.fault_in(&output) {
-                    let question = self.spelled(interview, broker, input);
-                    return Err(interview.fail(broken(&format!("{problem}, after {question}"))));
-                }
-                let after =
-                    Broker { id: before.id, state, view: interview.share(view), death: None };
-                (after, self.deeds_of(interview, before.id, output))
-            }
-            Err(Trouble::Died(how)) => {
-                (Broker { death: Some(how.into()), ..before.clone() }, Deeds::default())
-            }
-            Err(Trouble::Broken(error)) => return Err(interview.fail(error)),
-        };
-        Ok(Effect { broker: self.brokers.intern(after), deeds: self.deeds.intern(deeds) })
-    }
-
-    fn fault_in(&self, output: &Output<Print>) -> Option<String> {
-        let members = output.propose.iter().flat_map(|proposal| &proposal.isr);
-        let mut named = output.send.iter().map(|letter| &letter.to).chain(members);
-        if let Some(stranger) = named.find(|broker| !(1..=self.count).contains(*broker)) {
-            return Some(format!("names broker {stranger}, but there are 1 to {}", self.count));
-        }
-
-        let sent_to = |to| output.send.iter().filter(|letter| letter.to == to).count();
-        if (1..=self.count).any(|to| sent_to(to) > LINK_CAPACITY) {
-            return Some(format!("floods a link with more than {LINK_CAPACITY} messages"));
-        }
-        match &output.propose {
-            Some(_) if !self.wants.controller => Some("proposes, but has no controller".into()),
-            Some(proposal) if proposal.isr.is_empty() => Some("proposes an empty ISR".into()),
+    /// The message of an input, if it has one.
+    pub fn body(&self, input: u32) -> Option<Value> {
+        match self.inputs.get(input).value {
+            Input::Message { body, .. } => Some(self.program.body(body)),
             _ => None,
         }
-    }
-
-    fn deeds_of(&self, interview: &mut Interview, from: Node, output: Output<Print>) -> Deeds {
-        let Interview { program, messages, .. } = interview;
-        let mut send = SmallVec::new();
-
-        // Only the order on each link matters.
-        for receiver in 1..=self.count {
-            for &Letter { to, body } in output.send.iter().filter(|letter| letter.to == receiver) {
-                let number = messages.entry((from, body)).or_insert_with(|| {
-                    let input = Input::Message { from, body };
-                    self.inputs.intern(Given { input, shape: shape_of(&program.body(body)) })
-                });
-                send.push((to, *number));
-            }
-        }
-        Deeds { send, ack: output.ack, propose: output.propose }
-    }
-
-    /// A question, for an error message.
-    fn spelled(&self, interview: &Interview, broker: u32, input: u32) -> String {
-        let input = &self.inputs.get(input).value.input;
-        let input = input.with_body(|body| interview.program.body(*body));
-        let text = serde_json::to_string(&input).expect("an input is plain data");
-        format!("the input {} to b{}", shortened(&text), self.brokers.get(broker).value.id)
     }
 
     /// An estimate of the memory that the answers take.
@@ -289,33 +155,226 @@ impl Oracle {
         self.brokers.bytes() + self.brokers.len() as u64 * TEXT_OF_A_STATE + self.queues.bytes()
     }
 
-    fn interview(&self) -> MutexGuard<'_, Interview> {
-        self.interview.lock().expect("a program's panic is caught")
+    fn notes(&self) -> MutexGuard<'_, Notes> {
+        self.notes.lock().expect("a program's panic is caught")
     }
 }
 
-impl Interview {
-    fn share(&mut self, view: View) -> Arc<View> {
-        let shared = self.views.get(&view).cloned().unwrap_or_else(|| view.into());
-        self.views.insert(Arc::clone(&shared));
-        shared
+/// The work, and its end.
+impl Oracle {
+    pub fn work(&self) -> u64 {
+        self.work.load(Relaxed)
     }
 
-    fn may_ask(&mut self) -> Result<(), Halted> {
-        if self.halt.is_none() && self.known.len() >= self.most_questions {
-            self.halt = Some(Halt::Questions);
-        }
-        if self.halt.is_none() && self.deadline.is_some_and(|end| Instant::now() >= end) {
-            self.halt = Some(Halt::Time);
-        }
-        if self.halt.is_some() { Err(Halted) } else { Ok(()) }
+    /// How many inputs the program has taken.
+    pub fn inputs_taken(&self) -> u64 {
+        self.notes().inputs
     }
 
-    /// The first error is the one that is reported.
-    fn fail(&mut self, error: String) -> Halted {
-        if !matches!(self.halt, Some(Halt::Error(_))) {
-            self.halt = Some(Halt::Error(error));
+    /// Allows this much further work.
+    pub fn allow(&self, work: u64) {
+        self.most_work.store(self.work().saturating_add(work), Relaxed);
+        if self.notes().halt.take_if(|halt| *halt == Halt::Work).is_some() {
+            self.is_halted.store(false, Relaxed);
         }
+    }
+
+    pub fn spend(&self, work: u64) {
+        let done = self.work.fetch_add(work, Relaxed) + work;
+        if (self.watch)(work) {
+            self.stop(Halt::Stopped);
+        } else if done > self.most_work.load(Relaxed) {
+            self.stop(Halt::Work);
+        }
+    }
+
+    /// Steps whose answers are known go on after a halt, so a long loop must call this.
+    pub fn check(&self) -> Result<(), Halted> {
+        if self.is_halted.load(Relaxed) { Err(Halted) } else { Ok(()) }
+    }
+
+    pub fn halt(&self) -> Option<Halt> {
+        self.notes().halt.clone()
+    }
+
+    /// Gives a result the reason for its halt.
+    pub fn explain<T>(&self, result: Result<T, Halted>) -> Result<T, Halt> {
+        result.map_err(|Halted| self.halt().expect("the oracle has halted"))
+    }
+
+    /// Ends the search, because the program does not keep to the protocol.
+    #[cold]
+    pub fn fail(&self, problem: &str) -> Halted {
+        self.stop(Halt::Broken(broken(problem)))
+    }
+
+    /// The program's first error is the one that is reported.
+    fn stop(&self, halt: Halt) -> Halted {
+        let mut notes = self.notes();
+        if !matches!(notes.halt, Some(Halt::Broken(_) | Halt::ShuffledKeys)) {
+            notes.halt = Some(halt);
+        }
+        self.is_halted.store(true, Relaxed);
         Halted
+    }
+}
+
+/// Questions and answers.
+impl Oracle {
+    #[cold]
+    pub fn effect(&self, broker: u32, input: u32) -> Result<Effect, Halted> {
+        if let Some(effect) = self.notes().known.get(&(broker, input)) {
+            return Ok(*effect);
+        }
+        self.check()?;
+        let (effect, _) = self.ask(broker, input)?;
+
+        // A question in between shows any state that the program does not write out.
+        let audit = {
+            let mut notes = self.notes();
+            notes.known.insert((broker, input), effect);
+            let is_due = notes.audited < AUDITED_AT_FIRST + notes.inputs / AUDIT_SHARE;
+            notes.previous.replace((broker, input)).filter(|_| is_due)
+        };
+        if let Some((broker, input)) = audit {
+            self.confirm(broker, input)?;
+        }
+        Ok(effect)
+    }
+
+    /// Asks a known question again, and fails if the answer differs.
+    pub fn confirm(&self, broker: u32, input: u32) -> Result<(), Halted> {
+        let first = self.notes().known[&(broker, input)];
+        let (second, inputs) = self.ask(broker, input)?;
+        self.notes().audited += inputs;
+
+        let [one, other] = [first, second].map(|effect| &self.brokers.get(effect.broker).value);
+        let is_dead = |it: &Broker| matches!(it.finding.as_deref(), Some(Finding::Death { .. }));
+        if first == second || is_dead(one) && is_dead(other) {
+            return Ok(());
+        }
+
+        let [said, says] = [first, second].map(|effect| {
+            let Deeds { send, ack, propose, .. } = &self.deeds.get(effect.deeds).value;
+            let send: Vec<_> = send.iter().map(|&(to, input)| (to, self.body(input))).collect();
+            (send, ack, propose)
+        });
+        let has_one_state =
+            one.state == other.state || self.program.are_shuffled(one.state, other.state);
+        if said == says
+            && has_one_state
+            && (&one.view, &one.finding) == (&other.view, &other.finding)
+        {
+            return Err(self.stop(Halt::ShuffledKeys));
+        }
+
+        let part = if said == says { "state" } else { "output" };
+        let question = self.spelled(broker, input);
+        Err(self.fail(&format!(
+            "answers one question in two ways: its {part} differs after {question}; remove its \
+             clocks and randomness, and put all that it remembers into its state or digest"
+        )))
+    }
+
+    /// Also returns how many inputs the program has taken.
+    fn ask(&self, broker: u32, input: u32) -> Result<(Effect, u64), Halted> {
+        let before = &self.brokers.get(broker).value;
+        let given = &self.inputs.get(input).value;
+
+        let (after, deeds, inputs) = match self.program.take(before.id, before.state, given) {
+            Ok(answer) => {
+                if let Some(problem) = self.fault_in(&answer) {
+                    let question = self.spelled(broker, input);
+                    return Err(self.fail(&format!("{problem}, after {question}")));
+                }
+                let (deeds, inputs) = (self.deeds_of(before, &answer), answer.inputs);
+                (self.broker_of(before, given, answer), deeds, inputs)
+            }
+            Err(Trouble::Died(how)) => {
+                self.spend(DEATH);
+                let finding = Some(Finding::Death { broker: before.id, how }.into());
+                (Broker { finding, ..before.clone() }, Deeds::default(), 1)
+            }
+            Err(Trouble::Halt(halt)) => return Err(self.stop(halt)),
+        };
+
+        self.notes().inputs += inputs;
+        self.spend(inputs * INPUT);
+        Ok((Effect { broker: self.brokers.intern(after), deeds: self.deeds.intern(deeds) }, inputs))
+    }
+
+    fn fault_in(&self, Answer { view, send, ack, propose, .. }: &Answer) -> Option<String> {
+        if !view.epochs.is_empty() && view.epochs.len() != view.log.len() {
+            let (epochs, entries) = (view.epochs.len(), view.log.len());
+            return Some(format!("shows {epochs} `epochs` for a `log` of {entries}"));
+        }
+
+        if ack.iter().any(|ack| ack.record == 0) {
+            return Some("acknowledges record 0, which stands for no record".into());
+        }
+
+        let members = propose.iter().flat_map(|proposal| &proposal.isr);
+        let mut named = send.iter().map(|letter| &letter.to).chain(members);
+        if let Some(stranger) = named.find(|broker| !(1..=self.count).contains(*broker)) {
+            return Some(format!("names broker {stranger}, but there are 1 to {}", self.count));
+        }
+
+        if (1..=self.count).any(|to| send.iter().filter(|letter| letter.to == to).count() > FLOOD) {
+            return Some(format!("floods a link with more than {FLOOD} messages"));
+        }
+        match propose {
+            Some(_) if !self.wants.controller => Some("proposes, but has no controller".into()),
+            Some(proposal) if proposal.isr.is_empty() => Some("proposes an empty ISR".into()),
+            _ => None,
+        }
+    }
+
+    fn deeds_of(&self, before: &Broker, answer: &Answer) -> Deeds {
+        let (old, new) = (&*before.view, &answer.view);
+        let mut send: SmallVec<(Node, u32), 4> = SmallVec::new();
+        for letter in &answer.send {
+            let message = Input::Message { from: before.id, body: letter.body };
+            send.push((letter.to, self.inputs.intern(message)));
+        }
+        // Only the order on each link matters.
+        send.sort_by_key(|(to, _)| *to);
+
+        // A history changes at every input, so it says nothing.
+        let is_shown =
+            old != new || !send.is_empty() || !answer.ack.is_empty() || answer.propose.is_some();
+        let kept = new.shared(old.entries());
+        Deeds {
+            send,
+            ack: answer.ack.clone(),
+            propose: answer.propose.clone(),
+            is_change: is_shown || answer.state != before.state && !answer.is_history,
+            takes_the_lead: new.leads.is_some() && new.leads != old.leads,
+            commits: new.committed() > old.committed().min(kept) || !answer.ack.is_empty(),
+            truncates: kept < old.log.len(),
+        }
+    }
+
+    fn broker_of(&self, before: &Broker, input: &Input<Print>, answer: Answer) -> Broker {
+        let Answer { state, view, ack, .. } = answer;
+        let (from, to) = (before.view.hw, view.hw);
+        let is_one_reign = view.leads.is_some()
+            && view.leads == before.view.leads
+            && !matches!(input, Input::Restart | Input::PowerLoss);
+        let finding = (is_one_reign && to < from)
+            .then(|| Finding::FallingHw { leader: before.id, from, to }.into());
+
+        let last_record =
+            view.log.iter().copied().chain(ack.iter().map(|ack| ack.record)).max().unwrap_or(0);
+        let views = &mut self.notes().views;
+        let view = views.get(&view).cloned().unwrap_or_else(|| view.into());
+        views.insert(Arc::clone(&view));
+        Broker { id: before.id, state, view, last_record, finding }
+    }
+
+    /// A question, for an error message.
+    fn spelled(&self, broker: u32, input: u32) -> String {
+        let input = self.inputs.get(input).value.with_body(|body| self.program.body(*body));
+        let text = serde_json::to_string(&input).expect("an input is plain data");
+        format!("the input {} to b{}", shortened(&text), self.brokers.get(broker).value.id)
     }
 }

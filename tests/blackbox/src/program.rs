@@ -1,5 +1,7 @@
 //! What a replica is asked, and what it answers.
 
+use std::sync::Arc;
+
 use klog_trace::action::Node;
 use klog_trace::searched::{Ack, Metadata, View, Wants};
 use schemars::JsonSchema;
@@ -7,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// Something that happens to a broker. `M` is the replica's own type of message.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 #[schemars(rename = "Input")]
 #[expect(missing_docs, reason = "each variant explains its fields")]
@@ -33,19 +35,9 @@ pub enum Input<M> {
     Timer { name: String },
 }
 
-/// What a broker does in a step, apart from changing its state.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Output<M> {
-    /// Its messages.
-    pub send: Vec<Letter<M>>,
-    /// Its acknowledgements to the producer.
-    pub ack: Vec<Ack>,
-    /// The ISR that it asks the controller for.
-    pub propose: Option<Proposal>,
-}
-
 /// A message with its receiver.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 #[schemars(rename = "Letter")]
 pub struct Letter<M> {
     /// The receiver.
@@ -57,6 +49,7 @@ pub struct Letter<M> {
 /// A new ISR. The controller accepts it later, if the sender leads and the version is still the
 /// newest. The sender learns the outcome only from the next metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 pub struct Proposal {
     /// The members.
     pub isr: Vec<Node>,
@@ -80,20 +73,6 @@ impl<M> Input<M> {
     }
 }
 
-impl<M> Output<M> {
-    pub(crate) fn with_bodies<N>(self, mut convert: impl FnMut(M) -> N) -> Output<N> {
-        let letter = |Letter { to, body }| Letter { to, body: convert(body) };
-        let send = self.send.into_iter().map(letter).collect();
-        Output { send, ack: self.ack, propose: self.propose }
-    }
-}
-
-impl<M> Default for Output<M> {
-    fn default() -> Self {
-        Self { send: Vec::new(), ack: Vec::new(), propose: None }
-    }
-}
-
 /// The fingerprint of a broker's state, or of a message. Only the program has the thing itself.
 pub type Print = u64;
 
@@ -102,32 +81,90 @@ pub const UNBORN: Print = 0;
 
 pub struct Answer {
     pub state: Print,
-    pub output: Output<Print>,
+    /// Whether the state is only a history of inputs, so that every input gives a new one.
+    pub is_history: bool,
     pub view: View,
+    pub send: Vec<Letter<Print>>,
+    pub ack: Vec<Ack>,
+    pub propose: Option<Proposal>,
+    /// How many inputs the program has taken for this answer.
+    pub inputs: u64,
 }
 
 pub enum Trouble {
     /// The program has died in the step, in this way.
     Died(String),
-    /// It does not keep to the protocol. This is one line for the user.
-    Broken(String),
+    Halt(Halt),
 }
 
-/// The brokers of one cluster.
-pub trait Program: Send {
+/// Why no further question is asked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Halt {
+    /// The program does not keep to the protocol. This is one line for the user.
+    Broken(String),
+    /// It has given one answer with its keys in two orders.
+    ShuffledKeys,
+    /// The work that was allowed is done.
+    Work,
+    /// The time is up, the user has interrupted, or an earlier job has decided the verdict.
+    Stopped,
+}
+
+/// The brokers of one cluster. Several threads may ask at once.
+pub trait Program: Send + Sync {
     fn wants(&self) -> Wants;
 
-    fn take(&mut self, broker: Node, state: Print, input: &Input<Print>)
-    -> Result<Answer, Trouble>;
+    fn take(&self, broker: Node, state: Print, input: &Input<Print>) -> Result<Answer, Trouble>;
+
+    /// Lets others use its processes, until its next question.
+    fn rest(&self) {}
 
     /// A message that the program has sent.
     fn body(&self, body: Print) -> Value;
+
+    /// Whether two states differ only in the order of their keys.
+    fn are_shuffled(&self, one: Print, other: Print) -> bool;
 }
 
-/// The code to search: [a Rust type](Self::of), or [a program](Self::exec).
-pub struct Subject {
-    pub(crate) start: Box<dyn Fn() -> Result<Box<dyn Program>, String> + Send + Sync>,
+/// Whether JSON objects differ if their keys come in another order.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum KeyOrder {
+    /// The program may read that order, as Python and JavaScript can.
+    Matters,
+    /// The program has been seen to write its keys in any order, so it cannot rely on that.
+    IsArbitrary,
 }
+
+/// Is told of each piece of work, and says whether the search must stop.
+pub type Watch = Arc<dyn Fn(u64) -> bool + Send + Sync>;
+
+type Start = dyn Fn(KeyOrder, Watch) -> Result<Box<dyn Program>, Halt> + Send + Sync;
+
+/// The code to search: [a Rust type](Self::of), or [a program](Self::exec).
+#[derive(Clone)]
+pub struct Subject {
+    pub(crate) start: Arc<Start>,
+    pub(crate) key_order: KeyOrder,
+}
+
+impl Subject {
+    /// Runs a search or a replay. It begins again if the program turns out to shuffle its keys.
+    pub(crate) fn examine<T>(&self, run: impl Fn(&Self) -> Result<T, Halt>) -> Result<T, String> {
+        let result = match run(self) {
+            Err(Halt::ShuffledKeys) => {
+                run(&Self { key_order: KeyOrder::IsArbitrary, ..self.clone() })
+            }
+            result => result,
+        };
+        result.map_err(|halt| match halt {
+            Halt::Broken(error) => error,
+            _ => broken(UNREPEATABLE),
+        })
+    }
+}
+
+pub const UNREPEATABLE: &str = "does not repeat its answers; remove its clocks and randomness, and \
+                                put all that it remembers into its state or digest";
 
 pub const MANUAL: &str = "docs/searching.md";
 

@@ -1,165 +1,214 @@
 //! Finds out whether a cluster can acknowledge a new record once the failures have ended.
 //!
-//! An *attempt* delivers everything in turn. Whenever that is done, it writes to the leader, or
-//! fires a timer. A state is *stalled* if no attempt gets a new record acknowledged.
+//! A *fair run* delivers everything in turn. Whenever that is done, it is *stirred*: the leader gets
+//! a write, or a timer fires. An *attempt* is a fair run with random stirs. If all attempts fail,
+//! that is a stall only if every state that stirs can lead to has been seen.
 
-use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::action::Node;
 use klog_trace::searched::Action;
 use levelwise::walks::Random;
+use rustc_hash::FxHashSet;
 
 use crate::judge::built_in_finding;
-use crate::oracle::{Halted, LINK_CAPACITY};
-use crate::world::{Refusal, State, World};
+use crate::oracle::Halted;
+use crate::world::{FLOOD, Refusal, State, World};
 
-/// Attempts differ only in their timers, so a replica without any gets one.
-const ATTEMPTS: u64 = 64;
+/// How often an attempt may repeat one stir, for a replica that counts ticks; and how many such
+/// attempts there are.
+const ATTEMPTS: [(usize, u64); 4] = [(1, 16), (8, 4), (64, 4), (1024, 2)];
 
-/// The most writes and timers of an attempt, and the most of them that are writes.
+/// The most stirs that an attempt chooses, and the most of them that are writes.
 const STIRS: usize = 40;
 const WRITES: u8 = 4;
 
 /// How often each link gets its turn between two stirs. Some replicas never fall silent.
 const SWEEPS: usize = 24;
 
-/// The longest cycle of deliveries that [`is_at_rest`] follows to its end.
-const CYCLE: usize = 64;
+/// The limits on visiting every state after the attempts have failed. Each state of a broker takes
+/// new questions.
+const MOST_STEPS: u64 = 200_000;
+const MOST_STATES_OF_BROKERS: usize = 1_000;
 
-/// An attempt that shows whether a state is stalled.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Outcome {
+    Recovered,
+    /// A fair run has met a finding.
+    Wrong,
+    Stalled,
+    Undecided,
+}
+
 pub struct Recovery {
+    pub outcome: Outcome,
+    /// The fair run that shows the outcome, or else the first attempt.
     pub path: Vec<Action>,
-    /// Whether every attempt has failed, or this one has met a death, a loss or a divergence.
-    pub has_failed: bool,
 }
 
 pub fn recovery(world: &mut World<'_>, state: &State) -> Result<Recovery, Halted> {
-    let mut first = None;
-    let attempts = if world.oracle.wants.timers.is_empty() { 1 } else { ATTEMPTS };
-    for seed in 0..attempts {
-        let random = Random::new(seed, 0);
-        let mut attempt = Attempt { world, start: state, state: *state, path: vec![], random };
-
-        match attempt.run() {
-            Err(End::Acknowledged) => {
-                return Ok(Recovery { path: attempt.path, has_failed: false });
-            }
-            Err(End::Wrong) => return Ok(Recovery { path: attempt.path, has_failed: true }),
-            Err(End::Halted) => return Err(Halted),
-            // Earlier delays may have filled the link, which says nothing against the replica.
-            Err(End::LinkFull) if attempt.began_congested() => {
-                return Ok(Recovery { path: attempt.path, has_failed: false });
-            }
-            Err(End::LinkFull) => {
-                return Err(world.oracle.fail(&format!(
-                    "floods a link: more than {LINK_CAPACITY} messages pile up, although each \
-                     link delivers in turn and nothing fails"
-                )));
-            }
-            Err(End::VersionsUsedUp) | Ok(()) => first.get_or_insert(attempt.path),
-        };
-    }
-    Ok(Recovery { path: first.unwrap_or_default(), has_failed: true })
+    run_fairly(world, state, |run| {
+        let path = run.attempts(&ATTEMPTS)?;
+        let outcome = if run.visit_all()? { Outcome::Stalled } else { Outcome::Undecided };
+        Ok(Recovery { outcome, path })
+    })
 }
 
-/// Whether a state is at the end of what happens by itself: either nothing is left to deliver, or
-/// the deliveries go round in a cycle, on which this state has the fewest messages.
-///
-/// Deliveries lead from every state to one at rest. If the first is stalled, so is the second. So a
-/// search that visits every state needs to make attempts only from those at rest.
-pub fn is_at_rest(world: &mut World<'_>, state: &State) -> Result<bool, Halted> {
-    if state.proposals != 0 || world.ids().any(|id| state.link(CONTROLLER, id) != 0) {
-        return Ok(false);
-    }
-
-    let mut later = *state;
-    let mut seen = later;
-    let mut growth = 0;
-    for steps in 1..=CYCLE {
-        let Some((from, to)) = first_busy_link(world, &later) else { return Ok(steps == 1) };
-        let mut next = None;
-        world.arrivals(&later, from, to, &mut |action| _ = next.get_or_insert(action));
-        let Some(delivery @ Action::Deliver { .. }) = next else { return Ok(false) };
-
-        growth -= sent_by(world, &later, to) + isize::from(from != to);
-        match world.take(&mut later, delivery) {
-            Err(Refusal::Halted) => return Err(Halted),
-            Err(Refusal::Overflow) => return Ok(true),
-            Ok(()) => growth += sent_by(world, &later, to),
-        }
-
-        if later == *state {
-            return Ok(true);
-        }
-        // Brent's method detects a cycle that this state only leads into.
-        if growth < 0 || later == seen {
-            return Ok(false);
-        }
-        if steps.is_power_of_two() {
-            seen = later;
-        }
-    }
-    Ok(true)
+/// Makes only the briefest attempts. If they fail, the outcome is undecided.
+pub fn brief_recovery(world: &mut World<'_>, state: &State) -> Result<Recovery, Halted> {
+    run_fairly(world, state, |run| {
+        Ok(Recovery { outcome: Outcome::Undecided, path: run.attempts(&ATTEMPTS[..1])? })
+    })
 }
 
-fn first_busy_link(world: &World<'_>, state: &State) -> Option<(Node, Node)> {
-    let mut links = world.ids().flat_map(|to| world.ids().map(move |from| (from, to)));
-    links.find(|&(from, to)| state.link(from, to) != 0)
+fn run_fairly<'a>(
+    world: &mut World<'a>,
+    state: &State,
+    decide: impl FnOnce(&mut FairRun<'_, 'a>) -> Result<Recovery, End>,
+) -> Result<Recovery, Halted> {
+    let capacity = std::mem::replace(&mut world.capacity, FLOOD);
+    let recovery = world.aside(|world| {
+        let mut run = FairRun { world, start: *state, state: *state, path: Vec::new() };
+        match decide(&mut run) {
+            Ok(recovery) => Ok(recovery),
+            Err(End::Shown(outcome)) => Ok(Recovery { outcome, path: run.path }),
+            Err(End::Halted) => Err(Halted),
+        }
+    });
+    world.capacity = capacity;
+
+    let recovery = recovery?;
+    world.reach.recoveries += u64::from(recovery.outcome == Outcome::Recovered);
+    Ok(recovery)
 }
 
-/// How many messages of this broker are in flight.
-fn sent_by(world: &World<'_>, state: &State, from: Node) -> isize {
-    world.ids().map(|to| world.queue(state.link(from, to)).len() as isize).sum()
-}
-
-struct Attempt<'w, 'a> {
+struct FairRun<'w, 'a> {
     world: &'w mut World<'a>,
-    start: &'w State,
+    start: State,
     state: State,
     path: Vec<Action>,
-    random: Random,
 }
 
-/// What ends an attempt early.
+/// What ends a fair run early.
 enum End {
-    Acknowledged,
-    Wrong,
-    LinkFull,
-    VersionsUsedUp,
+    Shown(Outcome),
     Halted,
 }
 
-impl Attempt<'_, '_> {
-    fn run(&mut self) -> Result<(), End> {
+impl FairRun<'_, '_> {
+    /// Returns the first attempt, if all fail. They differ only in their timers.
+    fn attempts(&mut self, kinds: &[(usize, u64)]) -> Result<Vec<Action>, End> {
+        let has_timers = !self.world.oracle.wants.timers.is_empty();
+        let mut first = None;
+        for &(repeats, attempts) in if has_timers { kinds } else { &[(1, 1)] } {
+            for seed in 0..attempts {
+                self.attempt(repeats, Random::new(seed, repeats as u64))?;
+                first.get_or_insert_with(|| self.path.clone());
+            }
+        }
+        Ok(first.unwrap_or_default())
+    }
+
+    fn attempt(&mut self, repeats: usize, mut random: Random) -> Result<(), End> {
+        self.state = self.start;
+        self.path.clear();
         self.settle()?;
-        let mut written_in = None;
 
+        let timers = self.world.oracle.wants.timers.len();
+        // A leader's timers mostly help a write along, and those of the others depose it.
+        let loyalty = random.pick(&[2, 8, 8]);
+        let mut written_to = None;
         for _ in 0..STIRS {
-            let leader = self.world.ids().find(|id| self.world.is_leader(&self.state, *id));
-            let epoch = Some(self.state.image.epoch);
-            let timers = self.world.oracle.wants.timers.len();
-            let may_write = self.state.records - self.start.records < WRITES;
-
-            let action = match leader {
-                Some(broker)
-                    if may_write
-                        && (written_in != epoch || timers == 0 || self.random.one_in(8)) =>
-                {
-                    written_in = epoch;
-                    Action::Produce { broker }
+            match self.write() {
+                Some(write) if self.reign() != written_to || timers == 0 || random.one_in(8) => {
+                    written_to = self.reign();
+                    self.take(write)?;
+                    self.settle()?;
                 }
-                _ if timers == 0 => break,
-                _ => self.timer(leader, timers),
-            };
-            self.take(action)?;
-            self.settle()?;
+                _ if timers == 0 || self.is_too_long(repeats) => break,
+                _ => {
+                    let any = 1 + random.below(self.world.size.brokers.into()) as Node;
+                    let leader = self.world.leader(&self.state).filter(|_| !random.one_in(loyalty));
+                    let is_for_all = repeats > 1 && random.one_in(3);
+                    let broker = (!is_for_all).then_some(leader.unwrap_or(any));
+                    self.pass_time(broker, random.below(timers) as u8, repeats)?;
+                }
+            }
         }
         Ok(())
     }
 
-    /// A leader's timers mostly help a write along, and those of the others depose it.
-    fn timer(&mut self, leader: Option<Node>, timers: usize) -> Action {
-        let any = 1 + self.random.below(self.world.size.brokers.into()) as Node;
-        let broker = leader.filter(|_| self.random.one_in(2)).unwrap_or(any);
-        Action::Timer { broker, timer: self.random.below(timers) as u8 }
+    /// Fires a timer, on one broker or on all, until that changes the leader or changes nothing.
+    fn pass_time(&mut self, one: Option<Node>, timer: u8, repeats: usize) -> Result<(), End> {
+        let reign = self.reign();
+        for _ in 0..repeats {
+            let before = self.state.brokers;
+            for broker in self.world.ids().filter(|broker| one.is_none_or(|one| *broker == one)) {
+                self.take(Action::Timer { broker, timer })?;
+                self.settle()?;
+            }
+            if self.state.brokers == before || self.reign() != reign || self.is_too_long(repeats) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Most ticks send nothing.
+    fn is_too_long(&self, repeats: usize) -> bool {
+        self.path.len() > 600 + 6 * repeats
+    }
+
+    /// Tries every stir in every state that stirs lead to. Returns whether there were few enough.
+    fn visit_all(&mut self) -> Result<bool, End> {
+        let last_step = self.world.steps + MOST_STEPS;
+        let timers = 0..self.world.oracle.wants.timers.len() as u8;
+        let mut seen = FxHashSet::default();
+        let mut brokers = FxHashSet::default();
+        // Each state, with the index of the one before it and the steps from there.
+        let mut found = vec![(self.start, 0, Vec::new())];
+
+        let mut index = 0;
+        while let Some(&(state, ..)) = found.get(index) {
+            self.state = state;
+            let mut stirs = vec![None];
+            if index > 0 {
+                stirs.extend(self.write().map(Some));
+                for broker in self.world.ids() {
+                    stirs.extend(timers.clone().map(|timer| Some(Action::Timer { broker, timer })));
+                }
+            }
+
+            for stir in stirs {
+                self.state = state;
+                self.path.clear();
+                let stirred = stir.map_or(Ok(()), |action| self.take(action));
+                if let Err(end) = stirred.and_then(|()| self.settle()) {
+                    while index > 0 {
+                        self.path.splice(..0, found[index].2.iter().copied());
+                        index = found[index].1;
+                    }
+                    return Err(end);
+                }
+                if seen.insert(State { timers: 0, ..self.state }) {
+                    brokers.extend(self.state.brokers);
+                    found.push((self.state, index, self.path.clone()));
+                }
+            }
+            if self.world.steps > last_step || brokers.len() > MOST_STATES_OF_BROKERS {
+                return Ok(false);
+            }
+            index += 1;
+        }
+        Ok(true)
+    }
+
+    fn write(&self) -> Option<Action> {
+        let broker = self.world.leader(&self.state)?;
+        (self.state.records - self.start.records < WRITES).then_some(Action::Produce { broker })
+    }
+
+    /// The leader's epoch.
+    fn reign(&self) -> Option<u64> {
+        self.world.view(&self.state, self.world.leader(&self.state)?).leads
     }
 
     fn settle(&mut self) -> Result<(), End> {
@@ -195,28 +244,33 @@ impl Attempt<'_, '_> {
 
     fn take(&mut self, action: Action) -> Result<(), End> {
         let before = self.state;
-        self.world.take(&mut self.state, action).map_err(|refusal| match refusal {
-            Refusal::Halted => End::Halted,
-            Refusal::Overflow if before.image.version == u8::MAX => End::VersionsUsedUp,
-            Refusal::Overflow => End::LinkFull,
-        })?;
+        let stepped = self.world.take(&mut self.state, action);
+        match stepped.and(self.world.oracle.check().map_err(Refusal::from)) {
+            Ok(()) => {}
+            Err(Refusal::Halted) => return Err(End::Halted),
+            Err(Refusal::Overflow) if before.image.version == u8::MAX => {
+                return Err(End::Shown(Outcome::Undecided));
+            }
+            Err(Refusal::Overflow) => {
+                self.world.oracle.fail(&format!(
+                    "floods a link: more than {FLOOD} messages pile up, although each link \
+                     delivers in turn and nothing fails"
+                ));
+                return Err(End::Halted);
+            }
+        }
         if self.state == before && matches!(action, Action::Timer { .. }) {
             return Ok(());
         }
         self.path.push(action);
 
         if built_in_finding(self.world, &self.state).is_some() {
-            return Err(End::Wrong);
+            return Err(End::Shown(Outcome::Wrong));
         }
-        let newest = self.world.acks(&self.state).last();
+        let newest = self.world.history(&self.state).acks.last();
         if newest.is_some_and(|ack| ack.record > self.start.records) {
-            return Err(End::Acknowledged);
+            return Err(End::Shown(Outcome::Recovered));
         }
         Ok(())
-    }
-
-    fn began_congested(&self) -> bool {
-        let mut links = self.start.links.as_flattened().iter();
-        links.any(|link| self.world.queue(*link).len() > LINK_CAPACITY / 4)
     }
 }

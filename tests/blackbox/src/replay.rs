@@ -3,17 +3,18 @@
 use std::sync::Arc;
 
 use klog_show::predicate::Invariant;
-use klog_trace::searched::{Action, Finding, Header, Step, Trace};
+use klog_trace::searched::{Action, Finding, Header, Size, Step, Trace};
 use levelwise::walks::Random;
 use serde::Serialize;
+use serde_json::Value;
 
 use crate::judge::{built_in_finding, require_shown};
-use crate::oracle::{Halted, Oracle, shape_of};
-use crate::program::Subject;
-use crate::recovery::recovery;
+use crate::oracle::{Halted, Oracle};
+use crate::program::{Halt, Subject};
+use crate::recovery::{Outcome, recovery};
 use crate::script::{Followed, Setting, Way, try_step};
-use crate::walks::Walker;
-use crate::world::BREAK;
+use crate::walks::{Walker, ticks_in};
+use crate::world::{BREAK, State, World};
 
 /// How many walks go near a trace that the replica does not follow exactly.
 const WALKS: u64 = 3_000;
@@ -34,79 +35,82 @@ pub struct Replayed {
 /// Takes the steps of a trace on a replica, as far as it allows them. It must then still be able to
 /// acknowledge a record. An error is one line for the user.
 pub fn replay(subject: &Subject, trace: &Trace) -> Result<Replayed, String> {
+    subject.examine(|subject| {
+        let setting = setting_of(subject, trace)?;
+        let recorded = match trace.header.finding {
+            Finding::Stall { after } | Finding::Undecided { after } => &trace.steps[..after],
+            _ => &trace.steps,
+        };
+
+        let script: Vec<Action> = recorded.iter().map(|step| step.action).collect();
+        let setting = setting.needed_by(&script);
+        let (way, replayed) = setting.oracle.explain(take_again(&setting, recorded))?;
+        let finding = way.map(|way| setting.record(&way, false)).transpose()?;
+        Ok(Replayed { finding, ..replayed })
+    })
+}
+
+fn setting_of(subject: &Subject, trace: &Trace) -> Result<Setting, Halt> {
     let Header { size, kind_world, .. } = trace.header;
-    let oracle = Arc::new(Oracle::start(subject, size.brokers)?);
+    let oracle = Arc::new(Oracle::start(subject, size.brokers, Arc::new(|_| false))?);
     if oracle.wants != trace.header.wants {
         let problem = "the replica's greeting asks for another world than the trace has";
-        return Err(format!("{problem}; search it again with --record"));
+        return Err(Halt::Broken(format!("{problem}; search it again with --record")));
     }
 
     let mut invariants = Vec::new();
     if let Finding::Invariant { name, expression } = &trace.header.finding {
-        let invariant = Invariant::parse(&format!("{name}: {expression}"), size.brokers);
-        let invariant = invariant.map_err(|error| format!("its invariant: {}", error.message))?;
-        require_shown(&invariant, &oracle.wants)?;
+        let invariant = Invariant::parse(&format!("{name}: {expression}"), size.brokers)
+            .map_err(|error| Halt::Broken(format!("its invariant: {}", error.message)))?;
+        require_shown(&invariant, &oracle.wants).map_err(Halt::Broken)?;
         invariants.push(invariant);
     }
-
-    let steps = match trace.header.finding {
-        Finding::Stall { after } => &trace.steps[..after],
-        _ => &trace.steps,
-    };
-    let setting = Setting { oracle, size, is_kind: kind_world, invariants };
-    let replayed = take_again(&setting, steps);
-    setting.oracle.is_sound()?;
-    replayed.map_err(|Halted| "its steps overfill a link; record it again".to_owned())
+    Ok(Setting { oracle, size, is_kind: kind_world, invariants })
 }
 
-fn take_again(setting: &Setting, recorded: &[Step]) -> Result<Replayed, Halted> {
-    let script: Vec<Action> = recorded.iter().map(|step| step.action).collect();
-    let setting = setting.needed_by(&script);
-    let (aligned, taken) = align(&setting, recorded)?;
+fn take_again(setting: &Setting, recorded: &[Step]) -> Result<(Option<Way>, Replayed), Halted> {
+    let (aligned, taken) = align(setting, recorded)?;
     let Followed { path, state, finding } = setting.follow(&aligned)?;
     let mut walks = 0;
 
     let mut way = if finding.is_some() {
         Some(Way::Violation(path.clone()))
     } else {
-        recovery(&mut setting.world(), &state)?.has_failed.then(|| Way::Stall(path.clone()))
+        let outcome = recovery(&mut setting.world(), &state)?.outcome;
+        (outcome != Outcome::Recovered).then(|| Way::Stall(path.clone()))
     };
 
     // Other messages can disarm a script, although the bug is still there.
     if way.is_none() && shapes(&setting.steps(&path)?) != shapes(recorded) {
-        let mut walker = Walker::new(&setting, setting.start()?, Random::new(0, 0));
+        // Its timeouts may have grown too.
+        let ticks = ticks_in(&recovery(&mut setting.world(), &setting.start()?)?.path);
+        let timers = setting.size.timers.saturating_mul(ticks as u16);
+        let setting = &setting.sized(Size { timers, ..setting.size });
+
+        let mut walker = Walker::new(setting, Random::new(0, 0))?;
+        walker.ticks = ticks;
         walker.learn(&path);
         while way.is_none() && walker.walks < WALKS {
             way = walker.walk()?;
         }
         walks = walker.walks;
-        way = way.or(walker.stall).map(|way| setting.shorten(&way));
+        way = way.or(walker.stall).map(|way| setting.shorten(&way)).transpose()?;
     }
 
-    let finding = way.map(|way| setting.record(&way, false)).transpose()?;
-    Ok(Replayed { steps: script.len(), taken, walks, finding })
+    setting.oracle.check()?;
+    Ok((way, Replayed { steps: recorded.len(), taken, walks, finding: None }))
 }
 
-/// Takes the recorded steps that are enabled. Where other messages have come before the recorded
-/// one on its link, they are delivered first. Returns the path, and how many recorded steps it has.
+/// Takes the recorded steps that are enabled. Returns the path, and how many of them it has.
 fn align(setting: &Setting, recorded: &[Step]) -> Result<(Vec<Action>, usize), Halted> {
-    let mut world = setting.world();
+    let mut world = setting.roomy_world();
     let mut state = setting.start()?;
     let mut path = Vec::new();
     let mut taken = 0;
 
     for step in recorded {
-        let mut actions = vec![step.action];
-        if let (Action::Deliver { from, to, place: 0 }, Some(body)) = (step.action, &step.message) {
-            let open =
-                world.queue(state.link(from, to)).iter().take_while(|input| **input != BREAK);
-            let mut shapes = open.map(|input| setting.oracle.inputs.get(*input).value.shape);
-            let before = shapes.position(|shape| shape == shape_of(body)).unwrap_or(0);
-            actions = actions.repeat(before + 1);
-        }
-
         let steps = path.len();
-        for action in actions {
+        for action in actions_for(&world, &state, step) {
             let Some(after) = try_step(&mut world, &state, action)? else { break };
             state = after;
             path.push(action);
@@ -121,7 +125,39 @@ fn align(setting: &Setting, recorded: &[Step]) -> Result<(Vec<Action>, usize), H
     Ok((path, taken))
 }
 
+/// Finds a step's message on its link. If that keeps its order, those before it are delivered first.
+fn actions_for(world: &World<'_>, state: &State, step: &Step) -> Vec<Action> {
+    let (Action::Deliver { from, to, .. } | Action::Duplicate { from, to, .. }) = step.action
+    else {
+        return vec![step.action];
+    };
+    let open = world.queue(state.link(from, to)).iter().take_while(|input| **input != BREAK);
+    let bodies: Vec<Option<Value>> = open.map(|input| world.oracle.body(*input)).collect();
+
+    let reorders = world.oracle.wants.reordering;
+    let equal = bodies.iter().position(|body| reorders && *body == step.message);
+    let similar = || bodies.iter().position(|body| shape(body) == shape(&step.message));
+    let Some(found) = equal.or_else(similar) else { return vec![step.action] };
+
+    let (before, place) = if reorders { (0, found as u8) } else { (found, 0) };
+    let mut actions = vec![Action::Deliver { from, to, place: 0 }; before];
+    actions.push(match step.action {
+        Action::Duplicate { .. } => Action::Duplicate { from, to, place },
+        _ => Action::Deliver { from, to, place },
+    });
+    actions
+}
+
 /// The shape of the message that each step delivers.
-fn shapes(steps: &[Step]) -> Vec<Option<u64>> {
-    steps.iter().map(|step| step.message.as_ref().map(shape_of)).collect()
+fn shapes(steps: &[Step]) -> Vec<String> {
+    steps.iter().map(|step| shape(&step.message)).collect()
+}
+
+/// A message without its numbers, except for that of its type.
+#[expect(clippy::ref_option, reason = "steps and links hold their messages so")]
+fn shape(message: &Option<Value>) -> String {
+    let Some(body) = message else { return String::new() };
+    let mut text = body.to_string();
+    text.retain(|c| !c.is_ascii_digit());
+    format!("{text}{}{}", body["type"], body["kind"])
 }

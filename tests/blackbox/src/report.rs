@@ -1,23 +1,26 @@
 //! The result of a search or a replay, as data and as text.
 
+use std::collections::BTreeMap;
 use std::time::Instant;
 
 use klog_show::searched::headline;
 pub use klog_show::searched::told;
 use klog_show::text::listed;
 use klog_trace::searched::{Size, Trace, Wants};
-use klog_trace::usage::counted;
+use klog_trace::usage::{counted, thousands};
 use serde::Serialize;
 use textwrap::{Options, WordSplitter};
+
+use crate::reach::Reach;
 
 /// Whether a search passes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Nothing was found, and a size with acknowledgements was exhausted.
+    /// All the work was done, and nothing was found.
     Passed,
     /// There is a finding.
     Failed,
-    /// Why nothing was acknowledged, so that nothing could be lost.
+    /// What never happened, so that a pass would say little.
     Vacuous(String),
     /// Why the search did not come as far as it was asked to.
     Incomplete(String),
@@ -29,7 +32,7 @@ pub struct Report {
     /// The verdict.
     #[serde(skip)]
     pub verdict: Verdict,
-    /// The steps to what was found.
+    /// The steps to what was found, or to a state of which it is undecided whether it is stalled.
     pub finding: Option<Trace>,
     /// What the replica has asked for.
     pub wants: Wants,
@@ -37,8 +40,10 @@ pub struct Report {
     pub kind_world: bool,
     /// The names of the user's invariants.
     pub invariants: Vec<String>,
-    /// How many distinct questions the replica has answered.
-    pub questions: u64,
+    /// The size that the user has set.
+    pub size: Option<Size>,
+    /// What has happened, unless there is a finding.
+    pub reach: Option<Reach>,
     /// What was searched, in order.
     pub runs: Vec<Run>,
 }
@@ -56,10 +61,14 @@ pub struct Run {
     pub states: Option<u64>,
     /// How many steps a search has left out, because a link was full.
     pub left_out: u64,
+    /// Whether a record was acknowledged in it.
+    pub has_acknowledged: bool,
     /// The number of walks.
     pub walks: Option<u64>,
     /// The steps of all walks.
     pub steps: Option<u64>,
+    /// How many inputs the replica has taken, unless several threads have shared its answers.
+    pub inputs: Option<u64>,
     /// The wall-clock time.
     pub seconds: f64,
 }
@@ -72,8 +81,10 @@ impl Run {
             bounded_by: None,
             states: None,
             left_out: 0,
+            has_acknowledged: false,
             walks: None,
             steps: None,
+            inputs: None,
             seconds: started.elapsed().as_secs_f64(),
         }
     }
@@ -110,56 +121,96 @@ impl Report {
         }
     }
 
-    /// Which sizes were exhausted, and which only walked.
+    /// What was searched, what happened in it, and what was left out.
     fn extent(&self, width: usize) -> String {
-        let mut text = String::new();
-        for (label, result) in [("exhausted    ", "exhausted"), ("bounded      ", "bounded")] {
-            let runs = self.runs.iter().filter(|run| run.result == result);
-            let sizes: Vec<String> = runs.map(searched).collect();
-            if !sizes.is_empty() {
-                text += &wrap(label, &sizes.join(", "), width);
-            }
-        }
-        let walked = self.walked();
-        if !walked.is_empty() {
-            text += &wrap("only walked  ", &walked.join(", "), width);
-        }
-
+        let searched = |result| {
+            // A size that is too small for an acknowledgement would only impress.
+            let runs = self.runs.iter().filter(|run| run.has_acknowledged || self.size.is_some());
+            runs.filter(|run| run.result == result).map(searched).collect::<Vec<_>>()
+        };
         let timers = if self.wants.timers.is_empty() { "" } else { "/timers" };
-        text += &wrap("a size is    ", &format!("brokers/records/failures{timers}"), width);
-        text += &wrap("failures     ", &self.failures().join(", "), width);
-        text + &wrap("network      ", &self.network(), width)
+        let has_sizes = !searched("exhausted").is_empty() || !searched("bounded").is_empty();
+        let legend = has_sizes.then(|| format!("brokers/records/failures{timers}"));
+
+        let rows = [
+            ("exhausted", searched("exhausted")),
+            ("bounded", searched("bounded")),
+            ("a size is", Vec::from_iter(legend)),
+            ("only walked", self.walked()),
+            ("reached", self.reach.map_or_default(|reach| self.events(&reach))),
+            ("changed by", self.reach.map_or_default(|reach| self.causes(&reach))),
+            ("network", vec![self.network()]),
+            ("left out", self.left_out()),
+        ];
+        let rows = rows.into_iter().filter(|(_, parts)| !parts.is_empty());
+        rows.map(|(label, parts)| wrap(&format!("{label:13}"), &parts.join(", "), width)).collect()
     }
 
     fn walked(&self) -> Vec<String> {
-        let mut walked: Vec<(Size, u64)> = Vec::new();
-        for run in &self.runs {
-            let Some(walks @ 1..) = run.walks else { continue };
-            match walked.iter_mut().find(|(size, _)| *size == run.size) {
-                Some((_, sum)) => *sum += walks,
-                None => walked.push((run.size, walks)),
+        let is_exhausted = self.runs.last().is_some_and(|run| run.result == "exhausted");
+        let mut walked: BTreeMap<u8, u64> = BTreeMap::new();
+        for run in self.runs.iter().filter(|_| self.size.is_none() || !is_exhausted) {
+            if let Some(walks) = run.walks {
+                *walked.entry(run.size.brokers).or_default() += walks;
             }
         }
-        walked.retain(|(size, _)| {
-            !self.runs.iter().any(|run| run.size == *size && run.result == "exhausted")
-        });
-
-        let told = |(size, walks)| format!("{} ({})", short(size), counted(walks, "walks"));
+        let told = |(brokers, walks): (u8, u64)| {
+            format!("{} ({})", counted(brokers.into(), "brokers"), counted(walks, "walks"))
+        };
         walked.into_iter().map(told).collect()
     }
 
-    fn failures(&self) -> Vec<&'static str> {
-        let mut failures = vec!["restarts", "cut links"];
-        if self.wants.controller {
-            failures.extend(["elections", "lag checks"]);
+    fn events(&self, reach: &Reach) -> Vec<String> {
+        let mut events = vec![
+            counted(reach.elections, "elections"),
+            counted(reach.truncations, "truncations"),
+            counted(reach.commits_after_a_failover, "commits") + " after a failover",
+            counted(reach.comparisons, "comparisons") + " of two logs",
+            counted(reach.recoveries, "fair runs") + " that recovered",
+        ];
+        if self.wants.reordering {
+            events.push(counted(reach.overtakings, "messages") + " out of order");
         }
-        if self.wants.power_losses {
-            failures.push("power losses");
+        events
+    }
+
+    /// How often each kind of failure, and each timer, has changed a broker.
+    fn causes(&self, reach: &Reach) -> Vec<String> {
+        let failures = [
+            (true, "restarts", reach.restarts),
+            (true, "broken links", reach.broken_links),
+            (self.wants.controller, "lag checks", reach.lag_checks),
+            (self.wants.power_losses, "power losses", reach.power_losses),
+            (self.wants.duplicates, "duplicates", reach.duplicates),
+        ];
+        let failures = failures.into_iter().filter(|(is_tried, ..)| *is_tried);
+        let failures = failures.map(|(_, name, count)| (name.to_owned(), count));
+        let timers = self.wants.timers.iter().map(|name| format!("`{}`", name.escape_default()));
+
+        let told = |(name, count)| format!("{name} ({})", thousands(count));
+        failures.chain(timers.zip(reach.timers)).map(told).collect()
+    }
+
+    /// What was not tried, each with the way to ask for it.
+    fn left_out(&self) -> Vec<String> {
+        let wishes = [
+            (self.wants.power_losses, "power losses", "power_losses"),
+            (self.wants.reordering, "reordering", "reordering"),
+            (self.wants.duplicates, "duplicates", "duplicates"),
+        ];
+        let wishes = wishes.into_iter().filter(|(is_tried, ..)| !is_tried);
+        let mut parts: Vec<String> = wishes
+            .map(|(_, name, field)| format!("{name} (greet with \"{field}\":true)"))
+            .collect();
+
+        if self.kind_world {
+            parts.push("stale news (drop --kind-world)".into());
         }
-        if self.wants.duplicates {
-            failures.push("duplicates");
-        }
-        failures
+        parts.push(match self.size {
+            Some(_) => "other sizes (set none)".into(),
+            None => "rarer runs (raise --effort)".into(),
+        });
+        parts
     }
 
     fn network(&self) -> String {

@@ -6,13 +6,14 @@ mod shorten;
 use std::sync::Arc;
 
 use klog_show::predicate::Invariant;
+use klog_trace::action::CONTROLLER;
 use klog_trace::searched::{Action, FORMAT, Finding, Header, Sent, Size, Step, Trace};
 
 use crate::judge::Judge;
 use crate::oracle::{Effect, Halted, Oracle};
-use crate::program::Input;
-use crate::recovery::recovery;
-use crate::world::{Refusal, State, World};
+use crate::program::{Halt, Input, UNREPEATABLE};
+use crate::recovery::{Outcome, recovery};
+use crate::world::{FLOOD, Refusal, State, World};
 
 /// A stall's trace shows at most this many steps of a failed attempt.
 const STEPS_OF_AN_ATTEMPT: usize = 16;
@@ -26,11 +27,18 @@ pub struct Setting {
     pub invariants: Vec<Invariant>,
 }
 
-/// A path to a wrong state, or to a stalled one.
+/// A path to a wrong state, or to one from which the replica does not recover.
 #[derive(Clone)]
 pub enum Way {
     Violation(Vec<Action>),
     Stall(Vec<Action>),
+}
+
+impl Way {
+    pub fn path(&self) -> &[Action] {
+        let (Self::Violation(path) | Self::Stall(path)) = self;
+        path
+    }
 }
 
 /// The steps of a script that were taken, up to the first finding.
@@ -45,29 +53,42 @@ impl Setting {
         World::new(&self.oracle, self.size, self.is_kind)
     }
 
+    /// A world for paths that may end in a fair run, and so may fill a link further.
+    pub fn roomy_world(&self) -> World<'_> {
+        let mut world = self.world();
+        world.capacity = FLOOD;
+        world
+    }
+
     pub fn judge(&self) -> Judge<'_> {
         Judge::new(&self.invariants)
     }
 
     pub fn start(&self) -> Result<State, Halted> {
         // A start is left out only if the oracle halts, because one step cannot overfill a link.
-        self.world().start().map_err(|_| Halted)
+        self.roomy_world().start().map_err(|_| Halted)
+    }
+
+    /// The same setting, with other budgets.
+    pub fn sized(&self, size: Size) -> Self {
+        let timers = if self.oracle.wants.timers.is_empty() { 0 } else { size.timers };
+        Self { size: Size { timers, ..size }, ..self.clone() }
     }
 
     /// The same setting, with just the budgets that a path needs.
     pub fn needed_by(&self, path: &[Action]) -> Self {
-        let count = |is_counted: fn(&&Action) -> bool| path.iter().filter(is_counted).count() as u8;
+        let count = |is_counted: fn(&&Action) -> bool| path.iter().filter(is_counted).count();
         let size = Size {
             brokers: self.size.brokers,
-            records: count(|action| matches!(action, Action::Produce { .. })),
-            failures: count(|action| action.is_failure()),
-            timers: count(|action| matches!(action, Action::Timer { .. })),
+            records: count(|action| matches!(action, Action::Produce { .. })) as u8,
+            failures: count(|action| action.is_failure()) as u8,
+            timers: count(|action| matches!(action, Action::Timer { .. })) as u16,
         };
         Self { size, ..self.clone() }
     }
 
     pub fn follow(&self, script: &[Action]) -> Result<Followed, Halted> {
-        self.follow_in(&mut self.world(), script)
+        self.follow_in(&mut self.roomy_world(), script)
     }
 
     fn follow_in(&self, world: &mut World<'_>, script: &[Action]) -> Result<Followed, Halted> {
@@ -89,10 +110,16 @@ impl Setting {
         Ok(Followed { path, state, finding })
     }
 
-    /// Takes the way again, asks each of its questions a second time, and writes down the answers.
-    pub fn record(&self, way: &Way, shortest: bool) -> Result<Trace, Halted> {
+    /// Takes the way again on new brokers, asks each of its questions twice, and writes down the
+    /// answers. So no finding rests on a digest that has left something out.
+    pub fn record(&self, way: &Way, shortest: bool) -> Result<Trace, Halt> {
+        let setting = Self { oracle: self.oracle.afresh()?.into(), ..self.needed_by(way.path()) };
+        setting.oracle.explain(setting.trace(way, shortest))
+    }
+
+    fn trace(&self, way: &Way, shortest: bool) -> Result<Trace, Halted> {
         let (path, finding) = match way {
-            Way::Violation(path) => (path.clone(), self.follow(path)?.finding),
+            Way::Violation(path) => self.follow(path).map(|end| (end.path, end.finding))?,
             Way::Stall(path) => self.with_attempt(path)?,
         };
 
@@ -101,7 +128,7 @@ impl Setting {
             size: self.needed_by(&path).size,
             wants: self.oracle.wants.clone(),
             kind_world: self.is_kind,
-            finding: finding.expect("the way leads to a finding"),
+            finding: finding.ok_or_else(|| self.oracle.fail(UNREPEATABLE))?,
             shortest,
             steps: path.len(),
             start: self.world().cluster(&self.start()?),
@@ -111,7 +138,7 @@ impl Setting {
 
     /// What is said and shown along a path.
     pub fn steps(&self, path: &[Action]) -> Result<Vec<Step>, Halted> {
-        let mut world = self.world();
+        let mut world = self.roomy_world();
         let mut state = self.start()?;
         let mut steps = Vec::new();
         for &action in path {
@@ -125,16 +152,22 @@ impl Setting {
 
     /// Extends the path to a stall by a failed attempt. That may show something worse.
     fn with_attempt(&self, path: &[Action]) -> Result<(Vec<Action>, Option<Finding>), Halted> {
-        let stalled = self.follow(path)?.state;
-        let attempt = recovery(&mut self.world(), &stalled)?.path;
-        let mut whole = [path, &attempt].concat();
+        let Followed { path, state, .. } = self.follow(path)?;
+        let attempt = recovery(&mut self.world(), &state)?;
+        let after = path.len();
+        let mut whole = [path, attempt.path].concat();
 
-        let followed = self.needed_by(&whole).follow(&whole)?;
-        if followed.finding.is_some() {
-            return Ok((followed.path, followed.finding));
-        }
-        whole.truncate(path.len() + STEPS_OF_AN_ATTEMPT);
-        Ok((whole, Some(Finding::Stall { after: path.len() })))
+        let finding = match attempt.outcome {
+            Outcome::Recovered => None,
+            Outcome::Wrong => {
+                let end = self.needed_by(&whole).follow(&whole)?;
+                return Ok((end.path, end.finding));
+            }
+            Outcome::Stalled => Some(Finding::Stall { after }),
+            Outcome::Undecided => Some(Finding::Undecided { after }),
+        };
+        whole.truncate(after + STEPS_OF_AN_ATTEMPT);
+        Ok((whole, finding))
     }
 }
 
@@ -145,7 +178,18 @@ pub fn try_step(
     action: Action,
 ) -> Result<Option<State>, Halted> {
     let mut is_enabled = false;
-    world.actions(state, &mut |enabled| is_enabled |= enabled == action);
+    let each = &mut |enabled| is_enabled |= enabled == action;
+    match action {
+        Action::Metadata { broker, .. } => world.arrivals(state, CONTROLLER, broker, each),
+        Action::Deliver { from, to, .. } | Action::Notice { broker: to, peer: from } => {
+            world.arrivals(state, from, to, each);
+        }
+        Action::Produce { broker } | Action::Timer { broker, .. } => {
+            world.initiatives(state, broker, each);
+        }
+        Action::ChangeIsr { .. } => world.acceptances(state, each),
+        _ => world.failures(state, each),
+    }
     if is_enabled { take(world, state, action) } else { Ok(None) }
 }
 
@@ -166,7 +210,7 @@ fn step(
     after: &State,
 ) -> Result<Step, Halted> {
     let oracle = world.oracle;
-    let input = |number: u32| &oracle.inputs.get(number).value.input;
+    let input = |number: u32| &oracle.inputs.get(number).value;
     let mut step = Step {
         action,
         message: None,
@@ -180,16 +224,15 @@ fn step(
     for &(broker, given, effect) in transcript {
         oracle.confirm(broker, given)?;
         match input(given) {
-            Input::Message { body, .. } => step.message = Some(oracle.body(*body)),
+            Input::Message { .. } => step.message = oracle.body(given),
             Input::Metadata(metadata) => step.metadata = Some(metadata.clone()),
             _ => {}
         }
 
+        let from = oracle.brokers.get(broker).value.id;
         let deeds = &oracle.deeds.get(effect.deeds).value;
         for &(to, message) in &deeds.send {
-            if let Input::Message { from, body } = *input(message) {
-                step.sent.push(Sent { from, to, body: oracle.body(body) });
-            }
+            step.sent.extend(oracle.body(message).map(|body| Sent { from, to, body }));
         }
         step.ack.extend(&deeds.ack);
         if let Some(proposal) = &deeds.propose {

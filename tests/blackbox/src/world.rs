@@ -6,21 +6,31 @@
 //! it has noticed is lost.
 
 use klog_trace::action::{CONTROLLER, Node};
-use klog_trace::searched::{Ack, Action, Cluster, MOST_BROKERS, Metadata, Size, View};
+use klog_trace::searched::{Action, Cluster, MOST_BROKERS, Metadata, Size, View};
 use levelwise::prefetch;
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
-use crate::oracle::{Broker, Deeds, Effect, Halted, LINK_CAPACITY, Oracle};
+use crate::history::History;
+use crate::oracle::{Broker, Deeds, Effect, Halted, Oracle};
 use crate::program::{Input, Print};
+use crate::reach::Reach;
 
 /// The place in a link at which its connection has broken.
 pub const BREAK: u32 = u32::MAX;
 
 const EMPTY: u32 = 0;
 
-/// The controller's state. Bit 0 of `isr` stands for broker 1. Without a controller, only `epoch`
-/// is used: it is the highest in which a broker has led.
+/// The most messages that a link holds while the search chooses what to delay.
+pub const LINK_CAPACITY: usize = 32;
+
+/// The most that it holds in a fair run. Any more are a flood.
+pub const FLOOD: usize = 250;
+
+/// A world tells the oracle of its work after this many steps.
+const STEPS_AT_ONCE: u64 = 256;
+
+/// The controller's state. Bit 0 of `isr` stands for broker 1. Without a controller it is empty.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Image {
     pub leader: Node,
@@ -39,11 +49,11 @@ pub struct State {
     /// One bit for each ISR that is on its way to the controller. A proposal on an older version
     /// would be refused, so it is dropped at once.
     pub proposals: u32,
-    pub acks: u32,
+    pub history: u32,
     /// How much of each budget is spent.
     pub records: u8,
     pub failures: u8,
-    pub timers: u8,
+    pub timers: u16,
 }
 
 impl State {
@@ -82,6 +92,11 @@ pub struct World<'a> {
     pub is_brief: bool,
     /// If this is set, it collects each question that a step asks, with its answer.
     pub transcript: Option<Vec<(u32, u32, Effect)>>,
+    /// The most messages that a link holds.
+    pub capacity: usize,
+    /// What has happened in the steps so far.
+    pub reach: Reach,
+    pub steps: u64,
     /// Each known input with its effect, ascending, by the number of the broker's state.
     effects: Vec<SmallVec<(u32, Effect), 4>>,
     /// A queue with an input added.
@@ -89,7 +104,8 @@ pub struct World<'a> {
     /// A queue without the inputs from one place to another.
     removed: FxHashMap<(u32, u8, u8), u32>,
     inputs: FxHashMap<Event, u32>,
-    acknowledged: FxHashMap<(u32, Ack), u32>,
+    /// A history after an effect.
+    continued: FxHashMap<(u32, Effect), u32>,
 }
 
 /// An input that does not come from a broker.
@@ -105,7 +121,7 @@ enum Event {
     Timer(u8),
 }
 
-fn bit(broker: Node) -> u8 {
+pub fn bit(broker: Node) -> u8 {
     1 << (broker - 1)
 }
 
@@ -138,11 +154,14 @@ impl<'a> World<'a> {
             is_kind,
             is_brief: false,
             transcript: None,
+            capacity: LINK_CAPACITY,
+            reach: Reach::default(),
+            steps: 0,
             effects: Vec::new(),
             added: FxHashMap::default(),
             removed: FxHashMap::default(),
             inputs: FxHashMap::default(),
-            acknowledged: FxHashMap::default(),
+            continued: FxHashMap::default(),
         }
     }
 
@@ -154,23 +173,43 @@ impl<'a> World<'a> {
         &self.oracle.brokers.get(state.brokers[usize::from(id) - 1]).value
     }
 
+    pub fn view(&self, state: &State, id: Node) -> &'a View {
+        &self.broker(state, id).view
+    }
+
     pub fn queue(&self, number: u32) -> &'a [u32] {
         if number == EMPTY { &[] } else { &self.oracle.queues.get(number).value }
     }
 
-    pub fn acks(&self, state: &State) -> &'a [Ack] {
-        &self.oracle.acks.get(state.acks).value
+    pub fn history(&self, state: &State) -> &'a History {
+        &self.oracle.histories.get(state.history).value
     }
 
     /// Whether the broker leads the newest epoch.
     pub fn is_leader(&self, state: &State, id: Node) -> bool {
-        (!self.oracle.wants.controller || id == state.image.leader)
-            && self.broker(state, id).view.leads == Some(state.image.epoch)
+        let Some(epoch) = self.view(state, id).leads else { return false };
+        if self.oracle.wants.controller {
+            (id, epoch) == (state.image.leader, state.image.epoch.into())
+        } else {
+            epoch == self.history(state).newest_epoch()
+        }
+    }
+
+    pub fn leader(&self, state: &State) -> Option<Node> {
+        self.ids().find(|id| self.is_leader(state, *id))
+    }
+
+    /// Takes steps that do not count as reached.
+    pub fn aside<T>(&mut self, steps: impl FnOnce(&mut Self) -> T) -> T {
+        let reach = self.reach;
+        let result = steps(self);
+        self.reach = reach;
+        result
     }
 
     pub fn cluster(&self, state: &State) -> Cluster {
         Cluster {
-            brokers: self.ids().map(|id| View::clone(&self.broker(state, id).view)).collect(),
+            brokers: self.ids().map(|id| self.view(state, id).clone()).collect(),
             controller: self.oracle.wants.controller.then(|| state.image.metadata()),
         }
     }
@@ -234,7 +273,7 @@ impl World<'_> {
     }
 
     pub fn initiatives(&self, state: &State, broker: Node, each: &mut impl FnMut(Action)) {
-        if state.records < self.size.records && self.broker(state, broker).view.leads.is_some() {
+        if state.records < self.size.records && self.view(state, broker).leads.is_some() {
             each(Action::Produce { broker });
         }
         if state.timers < self.size.timers {
@@ -271,7 +310,7 @@ impl World<'_> {
                 each(Action::Elect { leader: broker, drops_old: true });
             }
 
-            let checks_lag = wants.controller && self.broker(state, broker).view.leads.is_some();
+            let checks_lag = wants.controller && self.view(state, broker).leads.is_some();
             for peer in self.ids().filter(|peer| *peer != broker) {
                 if checks_lag {
                     each(Action::CheckLag { leader: broker, follower: peer });
@@ -300,11 +339,15 @@ impl World<'_> {
 }
 
 /// What a step does.
-impl World<'_> {
+impl<'a> World<'a> {
     /// Takes an action, which may go beyond the budgets.
     pub fn take(&mut self, state: &mut State, action: Action) -> Stepped {
         if action.is_failure() {
-            state.failures += 1;
+            state.failures = state.failures.saturating_add(1);
+        }
+        self.steps += 1;
+        if self.steps.is_multiple_of(STEPS_AT_ONCE) {
+            self.oracle.spend(STEPS_AT_ONCE);
         }
         let image = state.image;
 
@@ -312,11 +355,12 @@ impl World<'_> {
             Action::Metadata { broker, behind } => {
                 let place = self.queue(state.link(CONTROLLER, broker)).len() as u8 - 1 - behind;
                 let metadata = self.remove(state.link_mut(CONTROLLER, broker), 0, place);
-                self.tell(state, broker, metadata)
+                self.tell(state, broker, metadata).map(drop)
             }
             Action::Deliver { from, to, place } => {
                 let message = self.remove(state.link_mut(from, to), place, place);
-                self.tell(state, to, message)
+                self.reach.overtakings += u64::from(place > 0);
+                self.tell(state, to, message).map(drop)
             }
             Action::Notice { broker, peer } => self.notice(state, broker, peer),
             Action::Produce { broker } => {
@@ -327,7 +371,7 @@ impl World<'_> {
                 let before = *state;
                 self.raise(state, broker, Event::Timer(timer))?;
                 if *state != before {
-                    state.timers += 1;
+                    state.timers = state.timers.saturating_add(1);
                 }
                 Ok(())
             }
@@ -337,7 +381,9 @@ impl World<'_> {
                 self.raise(state, leader, Event::CheckLag(follower))
             }
             Action::Duplicate { from, to, place } => {
-                self.tell(state, to, self.queue(state.link(from, to))[usize::from(place)])
+                let message = self.queue(state.link(from, to))[usize::from(place)];
+                self.reach.duplicates += u64::from(self.tell(state, to, message)?.is_change);
+                Ok(())
             }
             Action::Cut { one, other } => self.cut(state, one, other),
             Action::Elect { leader, drops_old } => {
@@ -423,54 +469,66 @@ impl World<'_> {
 
     fn raise(&mut self, state: &mut State, broker: Node, event: Event) -> Stepped {
         let input = self.input(event);
-        self.tell(state, broker, input)
+        let deeds = self.tell(state, broker, input)?;
+
+        let count = match event {
+            Event::CheckLag(_) => &mut self.reach.lag_checks,
+            Event::Disconnected(_) => &mut self.reach.broken_links,
+            Event::Restart => &mut self.reach.restarts,
+            Event::PowerLoss => &mut self.reach.power_losses,
+            Event::Timer(timer) => &mut self.reach.timers[usize::from(timer)],
+            Event::Start | Event::Metadata(_) | Event::Produce(_) => return Ok(()),
+        };
+        *count += u64::from(deeds.is_change);
+        Ok(())
     }
 
     /// Gives a broker an input, and carries out what it does.
-    fn tell(&mut self, state: &mut State, broker: Node, input: u32) -> Stepped {
+    fn tell(&mut self, state: &mut State, broker: Node, input: u32) -> Result<&'a Deeds, Refusal> {
         let slot = &mut state.brokers[usize::from(broker) - 1];
         let effect = self.effect(*slot, input)?;
         *slot = effect.broker;
-        let Deeds { send, ack, propose } = &self.oracle.deeds.get(effect.deeds).value;
+        let deeds = &self.oracle.deeds.get(effect.deeds).value;
 
-        for &(to, message) in send {
+        for &(to, message) in &deeds.send {
             let is_connected = !self.queue(state.link(to, broker)).contains(&BREAK);
             if is_connected {
                 self.add(state, broker, to, message)?;
             }
         }
-        for ack in ack {
-            self.acknowledge(state, *ack)?;
-        }
-        if let Some(proposal) = propose
+        if let Some(proposal) = &deeds.propose
             && proposal.version == state.image.version
             && broker == state.image.leader
         {
             state.proposals |= 1 << proposal.isr.iter().fold(0, |isr, member| isr | bit(*member));
         }
 
-        if !self.oracle.wants.controller {
-            let leads = self.broker(state, broker).view.leads;
-            state.image.epoch = state.image.epoch.max(leads.unwrap_or(0));
+        self.reach.truncations += u64::from(deeds.truncates);
+        if deeds.takes_the_lead || deeds.commits {
+            self.witness(state, broker, effect);
         }
-        Ok(())
+        Ok(deeds)
     }
 
-    fn acknowledge(&mut self, state: &mut State, ack: Ack) -> Result<(), Halted> {
-        if !(1..=state.records).contains(&ack.record) {
-            let problem = format!("acknowledges record {}, which nobody has written", ack.record);
-            return Err(self.oracle.fail(&problem));
-        }
-
-        let sets = &self.oracle.acks;
-        state.acks = *self.acknowledged.entry((state.acks, ack)).or_insert_with(|| {
-            let mut acks = sets.get(state.acks).value.clone();
-            if let Err(place) = acks.binary_search(&ack) {
-                acks.insert(place, ack);
-            }
-            sets.intern(acks)
+    /// Notes a new reign or a commit.
+    fn witness(&mut self, state: &mut State, broker: Node, effect: Effect) {
+        let oracle = self.oracle;
+        let deeds = &oracle.deeds.get(effect.deeds).value;
+        let (before, view) = (self.history(state), self.view(state, broker));
+        state.history = *self.continued.entry((state.history, effect)).or_insert_with(|| {
+            oracle.histories.intern(before.after(broker, view, &deeds.ack, &oracle.wants))
         });
-        Ok(())
+
+        self.reach.elections += u64::from(deeds.takes_the_lead);
+        self.reach.acknowledgements += deeds.ack.len() as u64;
+        if deeds.commits {
+            let is_successor = self.is_leader(state, broker) && before.had_another_leader(broker);
+            let has_commits = |id| self.view(state, id).committed() > 0;
+            let is_compared =
+                has_commits(broker) && self.ids().any(|id| id != broker && has_commits(id));
+            self.reach.commits_after_a_failover += u64::from(is_successor);
+            self.reach.comparisons += u64::from(is_compared);
+        }
     }
 }
 
@@ -522,25 +580,25 @@ impl World<'_> {
                 Input::Timer { name: self.oracle.wants.timers[usize::from(timer)].clone() }
             }
         };
-        *self.inputs.entry(event).or_insert(self.oracle.number(input))
+        *self.inputs.entry(event).or_insert(self.oracle.inputs.intern(input))
     }
 
     fn add(&mut self, state: &mut State, from: Node, to: Node, input: u32) -> Stepped {
         let link = state.link_mut(from, to);
+        if self.queue(*link).len() >= self.capacity {
+            return Err(Refusal::Overflow);
+        }
         *link = match self.added.get(&(*link, input)) {
             Some(longer) => *longer,
-            None => self.lengthen(*link, input, from)?,
+            None => self.lengthen(*link, input, from),
         };
         Ok(())
     }
 
     #[cold]
-    fn lengthen(&mut self, number: u32, input: u32, from: Node) -> Result<u32, Refusal> {
+    fn lengthen(&mut self, number: u32, input: u32, from: Node) -> u32 {
         let Oracle { queues, inputs, wants, .. } = self.oracle;
         let mut queue = queues.get(number).value.clone();
-        if queue.len() == LINK_CAPACITY {
-            return Err(Refusal::Overflow);
-        }
 
         // Messages that can overtake each other are kept in one order, so that states merge.
         let mut place = queue.len();
@@ -551,7 +609,7 @@ impl World<'_> {
             place -= queue.iter().rev().take_while(goes_after).count();
         }
         queue.insert(place, input);
-        Ok(*self.added.entry((number, input)).or_insert(queues.intern(queue)))
+        *self.added.entry((number, input)).or_insert(queues.intern(queue))
     }
 
     /// Removes the inputs from `first` to `last` from a link, and returns the last.

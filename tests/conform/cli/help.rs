@@ -19,12 +19,14 @@ Exit codes:
 ";
 
 pub const SEARCH: &str = "\
-Without a size, it takes random walks, and then exhausts growing sizes for about a minute. It exits
-with 17 on a loss, diverged logs, a violated invariant, a stall or a death, with 15 if nothing is
-ever acknowledged, and with 2 if the program does not keep to the protocol.
+Without a size, it does a fixed amount of work, which takes a fast replica about a minute on two
+cores. It walks at random with two to five brokers, and exhausts small sizes. The result depends on
+the seed, and never on the machine. It exits with 17 on a finding, with 15 if too little happened for
+a pass, with 3 if it could not decide, and with 2 if the program does not keep to the protocol.
 
 Examples:
   conform search --exec 'python3 tests/examples/backup.py'
+  conform search --exec ./replica --effort 100 --seed 7
   conform search --exec ./replica --brokers 3 --records 1 --failures 2
   conform search --exec ./replica --record out --format junit
 ";

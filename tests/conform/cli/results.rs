@@ -4,7 +4,7 @@ use clap::ValueEnum;
 use klog_check::cli::formats::ci::{Case, CaseResult, Suite, junit, workflow_command};
 use serde_json::{Value, json};
 
-use super::shared::{self, exit_after_output, print_text};
+use super::shared::{self, complain, exit_after_output, print_text};
 use super::verdict::Verdict;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -33,10 +33,25 @@ pub struct Results {
 }
 
 impl Results {
+    /// Prints an error on standard error, and also as a report if the format is for a program.
+    pub fn print_error(title: &'static str, schema: &str, format: Format, error: &str) -> u8 {
+        let exit = complain(&format!("conform: {error}"));
+        if format == Format::Human {
+            return exit;
+        }
+        let result = CaseResult::Error(error.to_owned(), error.to_owned());
+        let cases = vec![Case { name: "verdict".into(), result }];
+        let document = json!({"schema": schema});
+        Self { title, text: error.to_owned(), document, cases, seconds: 0.0 }
+            .print(format, &Verdict::Error(error.to_owned()))
+    }
+
     /// Prints the results, and returns the exit code.
     pub fn print(self, format: Format, verdict: &Verdict) -> u8 {
         let Self { title, text, mut document, mut cases, seconds } = self;
-        if *verdict != Verdict::Passed && !cases.iter().any(|case| case.result.is_failure()) {
+        let is_bad =
+            |case: &Case| !matches!(case.result, CaseResult::Passed | CaseResult::Skipped(_));
+        if *verdict != Verdict::Passed && !cases.iter().any(is_bad) {
             let why = verdict.reason().unwrap_or(verdict.word()).to_owned();
             cases.push(Case { name: "verdict".into(), result: CaseResult::Inconclusive(why) });
         }

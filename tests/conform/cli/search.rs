@@ -4,13 +4,15 @@ mod formats;
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use clap::{ValueEnum, value_parser};
-use klog_blackbox::{Engine, Invariant, Plan, Report, Size, Subject, Trace};
+use klog_blackbox::{Engine, Invariant, News, Plan, Report, Size, Subject, Trace};
 use klog_check::cli::args::{count, size};
-use klog_check::cli::ticker;
+use klog_check::cli::{handle_signals, ticker};
 use klog_trace::searched::MOST_BROKERS;
+use klog_trace::usage::print_error;
 use levelwise::Limits;
 
 use super::results::Format;
@@ -35,6 +37,9 @@ pub struct Args {
     /// The output format.
     #[arg(long, default_value = "human")]
     format: Format,
+    /// Do this many times the usual work, such as 0.1 for a pull request or 100 for a night.
+    #[arg(long, value_name = "TIMES", default_value_t = 1.0, value_parser = effort)]
+    effort: f64,
 
     /// The number of brokers [default: 3].
     #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(1..=5))]
@@ -49,9 +54,9 @@ pub struct Args {
     #[arg(help_heading = SIZE)]
     failures: Option<u8>,
     /// How often timers fire, if the replica has any [default: 2 + records + failures].
-    #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(0..=50))]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(0..=10_000))]
     #[arg(help_heading = SIZE)]
-    timers: Option<u8>,
+    timers: Option<u16>,
 
     /// Stop each size after about this many distinct states.
     #[arg(long, value_name = "N", value_parser = count, help_heading = LIMITS)]
@@ -90,12 +95,17 @@ enum EngineName {
     Levelwise,
     /// stateright's breadth-first checker, for comparison.
     Stateright,
-    /// Random walks, which never pass. With --max-seconds, they go on for that long.
+    /// Only random walks, which never pass.
     Walks,
 }
 
 pub fn run(args: &Args) -> u8 {
-    search(args).unwrap_or_else(|error| complain(&format!("conform: {error}")))
+    search(args).unwrap_or_else(|error| formats::print_error(args.format, &error))
+}
+
+fn effort(text: &str) -> Result<f64, &'static str> {
+    let times = text.parse().ok().filter(|times| (0.001..=10_000.0).contains(times));
+    times.ok_or("give a number from 0.001 to 10000")
 }
 
 fn search(args: &Args) -> Result<u8, String> {
@@ -103,20 +113,32 @@ fn search(args: &Args) -> Result<u8, String> {
     if let Some(folder) = &args.record {
         fs::create_dir_all(folder).map_err(|error| unwritable(folder, &error))?;
     }
-    let subject = Subject::exec(&args.exec, false, args.max_seconds.map(Duration::from_secs));
-    let report = plan.search(&subject, &ticker::status)?;
+    let started = Instant::now();
+    handle_signals(&plan.limits.interrupted);
+    let report = plan.search(&Subject::exec(&args.exec, false), &|news| match news {
+        News::Progress(text) => ticker::status(text),
+        News::Found(text) => print_error(&format!("conform: {text}")),
+    })?;
 
     let saved = match (&args.record, &report.finding) {
         (Some(folder), Some(trace)) => Some(save(folder, trace)),
         _ => None,
     };
     let path = saved.as_ref().and_then(|saved| saved.as_deref().ok());
-    let exit = formats::print_report(args.format, &report, &verdict(&report), &args.exec, path);
-    saved.transpose().map(|_| exit)
+    let exit = formats::print_report(
+        args.format,
+        &report,
+        &verdict(&report, &plan),
+        &args.exec,
+        path,
+        started.elapsed(),
+    );
+    // The report has been printed, so this error gets no second one.
+    Ok(saved.transpose().map_or_else(|error| complain(&format!("conform: {error}")), |_| exit))
 }
 
 fn plan(args: &Args) -> Result<Plan, String> {
-    let is_set = args.brokers.or(args.records).or(args.failures).or(args.timers).is_some();
+    let is_set = args.brokers.or(args.records).or(args.failures).is_some() || args.timers.is_some();
     let usual =
         Size::of(args.brokers.unwrap_or(3), args.records.unwrap_or(1), args.failures.unwrap_or(1));
     let size = is_set.then_some(Size { timers: args.timers.unwrap_or(usual.timers), ..usual });
@@ -137,6 +159,7 @@ fn plan(args: &Args) -> Result<Plan, String> {
     };
     Ok(Plan {
         size,
+        effort: args.effort,
         engine,
         limits: Limits {
             states: args.max_states,
@@ -152,11 +175,13 @@ fn plan(args: &Args) -> Result<Plan, String> {
     })
 }
 
-fn verdict(report: &Report) -> Verdict {
+fn verdict(report: &Report, plan: &Plan) -> Verdict {
+    let is_interrupted = plan.limits.interrupted.load(Relaxed);
     match report.verdict.clone() {
         klog_blackbox::Verdict::Passed => Verdict::Passed,
         klog_blackbox::Verdict::Failed => Verdict::Failed(DIFFERS),
         klog_blackbox::Verdict::Vacuous(why) => Verdict::Vacuous(why),
+        klog_blackbox::Verdict::Incomplete(_) if is_interrupted => Verdict::Interrupted,
         klog_blackbox::Verdict::Incomplete(why) => Verdict::Incomplete(why),
     }
 }

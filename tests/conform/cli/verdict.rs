@@ -2,11 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use klog_check::cli::exit::INTERRUPTED;
 use klog_check::screen::wrap;
 use klog_sim::reach::Reach;
 use serde::Serialize;
 
-use super::shared::{Format, INCOMPLETE, VACUOUS, exit_after_output, print_document, print_text};
+use super::shared::{
+    Format, INCOMPLETE, USAGE, VACUOUS, exit_after_output, print_document, print_text,
+};
 
 /// A check starts with [`Self::of`] its failures, and then states what it must have reached. Of
 /// several variants that apply, the first wins.
@@ -15,6 +18,10 @@ use super::shared::{Format, INCOMPLETE, VACUOUS, exit_after_output, print_docume
 pub enum Verdict {
     /// With this exit code.
     Failed(u8),
+    /// What was wrong with the command or with the user's program.
+    Error(String),
+    /// The user has ended the check.
+    Interrupted,
     /// Why a part of the check has no result.
     Incomplete(String),
     /// What the check never reached, and the remedy.
@@ -69,6 +76,8 @@ impl Verdict {
     pub fn exit(&self) -> u8 {
         match self {
             Self::Failed(code) => *code,
+            Self::Error(_) => USAGE,
+            Self::Interrupted => INTERRUPTED,
             Self::Incomplete(_) => INCOMPLETE,
             Self::Vacuous(_) => VACUOUS,
             Self::Passed => 0,
@@ -78,6 +87,8 @@ impl Verdict {
     pub fn word(&self) -> &'static str {
         match self {
             Self::Failed(_) => "FAILED",
+            Self::Error(_) => "ERROR",
+            Self::Interrupted => "INTERRUPTED",
             Self::Incomplete(_) => "INCOMPLETE",
             Self::Vacuous(_) => "VACUOUS",
             Self::Passed => "Passed",
@@ -87,7 +98,8 @@ impl Verdict {
     /// Why a check does not pass, although nothing in it has failed.
     pub fn reason(&self) -> Option<&str> {
         match self {
-            Self::Incomplete(why) | Self::Vacuous(why) => Some(why),
+            Self::Error(why) | Self::Incomplete(why) | Self::Vacuous(why) => Some(why),
+            Self::Interrupted => Some("the user has ended it"),
             Self::Failed(_) | Self::Passed => None,
         }
     }

@@ -21,7 +21,17 @@ enum Bug {
     Bickers,
     Floods,
     KeepsOneRecord,
-    AcknowledgesAnother,
+    Acknowledges(u8),
+    Invents,
+    AllLead,
+    WritesTwice,
+    /// A leader's high watermark falls when a link breaks.
+    LowersHw,
+    IgnoresPowerLoss,
+    IgnoresTimers,
+    HidesHw,
+    /// After a break, the leader sends nothing for this many ticks. That is no bug.
+    BacksOff(u16),
     /// These are no bugs, but assertions about the world.
     ExpectsFreshMetadata,
     ExpectsNoCopy,
@@ -50,6 +60,7 @@ struct Backup {
     ends: Option<Vec<(u8, u8)>>,
     is_bickering: bool,
     knows_of_a_restart: bool,
+    ticks_to_wait: u16,
     /// For the assertions: its restarts, and the last message since the last break.
     life: u8,
     last: Option<(u8, Message)>,
@@ -79,6 +90,8 @@ impl Replica for Backup {
             }
             Input::Produce { record } if !self.is_bickering => {
                 self.log.push(record);
+                self.log.extend(self.has(Bug::Invents).then_some(99));
+                self.log.extend(self.has(Bug::WritesTwice).then_some(record));
                 if self.has(Bug::KeepsOneRecord) {
                     self.log.fill(record);
                 }
@@ -90,7 +103,17 @@ impl Replica for Backup {
                 output.send.push(Letter { to: peer, body: Message::Echo });
             }
             Input::Disconnected { .. } if self.has(Bug::NeverResends) => self.is_bickering = true,
+            Input::Disconnected { .. } if self.has(Bug::LowersHw) => {
+                self.hw = 0;
+                return self.copy(output);
+            }
+            Input::Disconnected { .. } if let Some(Bug::BacksOff(ticks)) = self.bug => {
+                self.ticks_to_wait = ticks;
+            }
+            Input::PowerLoss if self.has(Bug::IgnoresPowerLoss) => {}
+            Input::Timer { .. } if self.has(Bug::IgnoresTimers) => {}
             Input::Disconnected { .. } | Input::Timer { .. } => {
+                self.ticks_to_wait = self.ticks_to_wait.saturating_sub(1);
                 self.last = None;
                 self.copy(output);
             }
@@ -107,8 +130,13 @@ impl Replica for Backup {
     }
 
     fn view(&self) -> View {
-        let hw = if self.has(Bug::ShowsAllAsCommitted) { self.log.len() as u8 } else { self.hw };
-        View { log: self.log.clone(), hw, leads: self.ends.is_some().then_some(self.epoch) }
+        let hw = match self.bug {
+            Some(Bug::ShowsAllAsCommitted) => self.log.len() as u8,
+            Some(Bug::HidesHw) => 0,
+            _ => self.hw,
+        };
+        let leads = self.ends.is_some() || self.has(Bug::AllLead) && !self.log.is_empty();
+        View { log: self.log.clone(), hw, leads: leads.then_some(self.epoch) }
     }
 
     fn wants(&self) -> Wants {
@@ -128,7 +156,7 @@ impl Backup {
     }
 
     fn copy(&self, output: &mut Output<Message>) {
-        for &(to, _) in self.ends.iter().flatten() {
+        for &(to, _) in self.ends.iter().flatten().filter(|_| self.ticks_to_wait == 0) {
             let Self { epoch, hw, life, .. } = *self;
             let body = Message::Copy { epoch, log: self.log.clone(), hw, life };
             output.send.push(Letter { to, body });
@@ -193,7 +221,7 @@ impl Backup {
 
         for offset in self.hw..end {
             let record = self.log[usize::from(offset)];
-            let record = if self.has(Bug::AcknowledgesAnother) { 99 } else { record };
+            let record = if let Some(Bug::Acknowledges(other)) = self.bug { other } else { record };
             if !self.has(Bug::NeverAcknowledges) {
                 output.ack.push(Ack { record, offset });
             }
@@ -240,16 +268,24 @@ fn one_call_explains_a_loss() {
 fn each_kind_of_finding_is_found() {
     for (bug, property) in [
         (Bug::CommitsAlone, "acknowledged-survives"),
-        (Bug::ShowsAllAsCommitted, "logs-agree"),
+        (Bug::ShowsAllAsCommitted, "committed-survives"),
+        (Bug::AllLead, "one-leader-an-epoch"),
+        (Bug::Invents, "only-written-records"),
+        (Bug::Acknowledges(99), "only-written-records"),
+        (Bug::WritesTwice, "one-offset-a-write"),
+        (Bug::LowersHw, "hw-never-falls"),
         (Bug::ExpectsNoOldMessage, "keeps-running"),
         (Bug::NeverResends, "acknowledges-again"),
         (Bug::Bickers, "acknowledges-again"),
     ] {
         for engine in [Engine::Levelwise, Engine::Stateright, Engine::Walks] {
-            // Walks go on after a stall for long, in search of a loss.
-            if engine != Engine::Walks || property != "acknowledges-again" {
-                assert_eq!(outcome(&Plan { engine, ..plan(2, 2, 1) }, bug, 0), property, "{bug:?}");
-            }
+            let trace = search(&Plan { engine, ..plan(2, 2, 1) }, bug, 0).finding.unwrap();
+            assert_eq!(trace.header.finding.property(), property, "{bug:?} by {engine:?}");
+            assert!(Finding::PROPERTIES.contains(&property));
+
+            let text = trace.to_text();
+            assert_eq!(klog_blackbox::Trace::from_bytes(text.as_bytes()).as_ref(), Ok(&trace));
+            assert!(klog_blackbox::told(&trace, 100).contains("step"));
         }
     }
 }
@@ -258,6 +294,51 @@ fn each_kind_of_finding_is_found() {
 fn a_check_without_an_acknowledgement_is_vacuous() {
     assert!(outcome(&plan(2, 0, 1), Bug::None, 0).starts_with("Vacuous"));
     assert!(outcome(&plan(2, 1, 1), Bug::NeverAcknowledges, 0).contains("gets no `ack`"));
+}
+
+#[test]
+fn a_check_is_vacuous_unless_all_that_it_needs_has_happened() {
+    for (plan, bug, world, words) in [
+        (plan(2, 1, 0), Bug::None, 0, "no failover was completed"),
+        (plan(2, 1, 1), Bug::HidesHw, 0, "no two logs were compared"),
+        (plan(2, 1, 2), Bug::IgnoresPowerLoss, POWER_LOSSES, "`power-loss` never changed"),
+        (plan(2, 1, 1), Bug::IgnoresTimers, TIMERS, "`resend` never changed"),
+    ] {
+        let verdict = outcome(&plan, bug, world);
+        assert!(verdict.starts_with("Vacuous") && verdict.contains(words), "{verdict}");
+    }
+}
+
+#[test]
+fn a_pass_says_what_it_has_reached_and_what_it_has_left_out() {
+    let text =
+        |world| crate::support::unwrapped(&search(&plan(2, 1, 1), Bug::None, world).text(100));
+    let [usual, harder] = [text(0), text(POWER_LOSSES | DUPLICATES)];
+
+    for words in ["elections", "truncations", "commits after a failover", "restarts ("] {
+        assert!(usual.contains(words), "{usual}");
+    }
+    for wish in ["\"power_losses\":true", "\"duplicates\":true"] {
+        assert!(usual.contains(wish) && !harder.contains(wish), "{usual}\n{harder}");
+    }
+}
+
+#[test]
+fn a_back_off_is_no_stall() {
+    let with = |ticks| search(&plan(2, 1, 1), Bug::BacksOff(ticks), TIMERS);
+    for ticks in [1, 50, 1_000] {
+        assert_eq!(with(ticks).verdict, Verdict::Passed, "{ticks}");
+    }
+
+    let endless = with(u16::MAX);
+    assert!(matches!(endless.verdict, Verdict::Incomplete(_)));
+    assert!(endless.text(100).starts_with("It could not be decided"));
+}
+
+#[test]
+fn a_stall_that_no_timer_ends_is_still_a_stall() {
+    let trace = search(&plan(2, 1, 1), Bug::NeverResends, TIMERS).finding.unwrap();
+    assert!(matches!(trace.header.finding, Finding::Stall { .. }));
 }
 
 #[test]
@@ -275,7 +356,8 @@ fn a_limit_is_no_pass() {
 
 #[test]
 fn a_replica_that_breaks_the_protocol_is_an_error() {
-    for (bug, words) in [(Bug::Floods, "floods a link"), (Bug::AcknowledgesAnother, "record 99")] {
+    let nothing = Bug::Acknowledges(0);
+    for (bug, words) in [(Bug::Floods, "floods a link"), (nothing, "acknowledges record 0")] {
         let error = plan(2, 1, 1).search(&subject(bug, 0), &|_| {}).unwrap_err();
         assert!(error.contains(words), "{error}");
     }
@@ -310,7 +392,7 @@ fn only_the_full_world_has_stale_metadata_and_messages_of_a_dead_process() {
 
 /// stateright's checker takes every step, so it shows what the sleep sets must not change.
 fn assert_engines_agree(plan: &Plan, bug: Bug, world: u8) {
-    let reduced = search(plan, bug, world);
+    let reduced = search(&Plan { engine: Engine::Levelwise, ..plan.clone() }, bug, world);
     let whole = search(&Plan { engine: Engine::Stateright, ..plan.clone() }, bug, world);
 
     let figure = |report: &Report| match &report.finding {
@@ -343,6 +425,12 @@ fn sleep_sets_keep_every_state_and_shortest_path_in_every_world() {
     assert_engines_agree(&plan(5, 1, 0), Bug::None, 0);
     assert_engines_agree(&Plan { is_kind: true, ..plan(3, 2, 1) }, Bug::None, 0);
     assert_engines_agree(&plan(3, 1, 2), Bug::TakesAnyEpoch, 0);
+}
+
+#[test]
+fn threads_do_not_change_the_counts_of_one_size() {
+    let text = |threads| search(&Plan { threads, ..plan(3, 1, 1) }, Bug::None, 0).text(100);
+    assert_eq!(text(1), text(3));
 }
 
 #[test]
@@ -396,7 +484,7 @@ fn an_altered_trace_is_refused() {
     assert_eq!(read(&format!("\u{feff}{}", text.replace('\n', "\r\n"))), read(&text));
 
     for (right, wrong, problem) in [
-        ("\"search\":1", "\"search\":2", "line 1: the format is 2"),
+        ("\"search\":2", "\"search\":3", "line 1: the format is 3"),
         ("\"brokers\":2", "\"brokers\":9", "line 1: the size does not fit"),
         ("\"broker\":1", "\"broker\":0", "line 2: the step does not fit"),
         ("\"steps\":4", "\"steps\":5", "line 1: 5 steps should follow"),

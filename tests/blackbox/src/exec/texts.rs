@@ -7,36 +7,36 @@ use rustc_hash::FxHashMap;
 use serde_json::value::RawValue;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::program::Print;
+use crate::program::{KeyOrder, Print};
 
 /// Below this depth, the order of an object's keys matters.
 const DEPTH: usize = 64;
 
 #[derive(Default)]
-pub struct Texts {
-    /// The fingerprint of each text that has been seen, by the hash of its bytes.
-    prints: FxHashMap<u64, Print>,
-    values: FxHashMap<Print, Box<RawValue>>,
-}
+pub struct Texts(FxHashMap<Print, Box<RawValue>>);
 
 impl Texts {
-    pub fn keep(&mut self, value: Box<RawValue>) -> Print {
-        *self.prints.entry(xxh3_64(value.get().as_bytes())).or_insert_with(|| {
-            let print = print(&value);
-            self.values.entry(print).or_insert(value);
-            print
-        })
+    pub fn keep(&mut self, value: Box<RawValue>, key_order: KeyOrder) -> Print {
+        let print = print(&value, key_order);
+        self.0.entry(print).or_insert(value);
+        print
     }
 
     pub fn get(&self, print: Print) -> &RawValue {
-        &self.values[&print]
+        &self.0[&print]
+    }
+
+    /// Whether two values differ only in white space and in the order of their keys.
+    pub fn are_shuffled(&self, one: Print, other: Print) -> bool {
+        let unordered = |value| print(self.get(value), KeyOrder::IsArbitrary);
+        unordered(one) == unordered(other)
     }
 }
 
-/// A fingerprint that ignores white space and the order of an object's keys. Numbers are taken as
-/// they are written, because parsing would round a long one, and so merge unequal states.
-pub fn print(value: &RawValue) -> Print {
-    print_within(value.get(), DEPTH)
+/// Numbers are taken as they are written, because parsing would round a long one, and so merge
+/// unequal states.
+fn print(value: &RawValue, key_order: KeyOrder) -> Print {
+    print_within(value.get(), if key_order == KeyOrder::Matters { 0 } else { DEPTH })
 }
 
 fn print_within(text: &str, depth: usize) -> Print {

@@ -2,22 +2,25 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
 
 use klog_trace::searched::Action;
 use levelwise::{Bound, Limits};
 use stateright::{Checker, HasDiscoveries, Model, Path, Property};
 
 use super::{Cluster, Exhausted, is_stalled};
+use crate::reach::Reach;
 use crate::script::Way;
 use crate::world::{Refusal, State, World};
+
+/// Its worlds are too brief to count their own steps.
+const WORK_OF_A_STATE: u64 = 50;
 
 struct Plain {
     cluster: Cluster,
     limits: Limits,
     states: AtomicU64,
     left_out: AtomicU64,
-    acknowledging: AtomicU64,
+    reach: Mutex<Reach>,
     bound: Mutex<Option<Bound>>,
 }
 
@@ -31,7 +34,7 @@ impl Cluster {
             limits: limits.clone(),
             states: AtomicU64::new(0),
             left_out: AtomicU64::new(0),
-            acknowledging: AtomicU64::new(0),
+            reach: Mutex::default(),
             bound: Mutex::new(None),
         }));
         let plain = Arc::clone(&model.0);
@@ -41,11 +44,12 @@ impl Cluster {
         let path_to = |property| checker.discovery(property).map(Path::into_actions);
         let way = path_to("safe").map(Way::Violation).or_else(|| path_to("live").map(Way::Stall));
         let bound = plain.cluster.halted().or(*plain.bound.lock().expect("not poisoned"));
+        let reach = *plain.reach.lock().expect("not poisoned");
         Exhausted {
             states: checker.unique_state_count() as u64,
             bound: bound.or(way.as_ref().map(|_| Bound::Goal)),
             left_out: plain.left_out.load(Relaxed),
-            has_acknowledged: plain.acknowledging.load(Relaxed) > 0,
+            reach,
             way,
         }
     }
@@ -65,21 +69,22 @@ impl Plain {
 
     fn is_safe(&self, &(state, is_wrong): &Reached) -> bool {
         let states = self.states.fetch_add(1, Relaxed) + 1;
-        self.acknowledging.fetch_add((state.acks != 0).into(), Relaxed);
 
         let mut bound = self.bound.lock().expect("not poisoned");
         if self.limits.states.is_some_and(|most| states >= most) {
             bound.get_or_insert(Bound::States);
         }
-        if self.limits.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-            bound.get_or_insert(Bound::Time);
+        let oracle = &self.cluster.setting.oracle;
+        oracle.spend(WORK_OF_A_STATE);
+        if oracle.check().is_err() {
+            bound.get_or_insert(Bound::Interruption);
         }
 
         !is_wrong && !self.is_wrong(None, &state)
     }
 
     fn is_live(&self, (state, _): &Reached) -> bool {
-        !matches!(is_stalled(&mut self.world(), state), Ok(true))
+        !self.cluster.seeks_stalls || !matches!(is_stalled(&mut self.world(), state), Ok(true))
     }
 }
 
@@ -99,7 +104,11 @@ impl Model for Shared {
 
     fn next_state(&self, (state, _): &Reached, action: Action) -> Option<Reached> {
         let mut after = *state;
-        match self.0.world().take(&mut after, action) {
+        let mut world = self.0.world();
+        let stepped = world.take(&mut after, action);
+        *self.0.reach.lock().expect("not poisoned") += world.reach;
+
+        match stepped {
             Ok(()) if after == *state => None,
             Ok(()) => Some((after, self.0.is_wrong(Some(state), &after))),
             Err(Refusal::Halted) => None,

@@ -7,23 +7,39 @@ use klog_trace::searched::Action;
 use levelwise::walks::{Follower, without_one, without_runs, without_two};
 
 use super::{Followed, Setting, Way};
-use crate::recovery::recovery;
+use crate::oracle::Halted;
+use crate::recovery::{Outcome, brief_recovery, recovery};
 use crate::world::World;
 
 impl Setting {
-    /// Leaves out whatever the finding does not need, for as long as the oracle answers.
-    pub fn shorten(&self, way: &Way) -> Way {
-        match way {
-            Way::Violation(path) => {
-                let kind = |followed: &Followed| followed.finding.as_ref().map(discriminant);
-                let wanted = self.follow(path).ok().and_then(|followed| kind(&followed));
-                Way::Violation(self.cut(path, |_, followed| kind(followed) == wanted))
-            }
-            Way::Stall(path) => Way::Stall(self.cut(path, |world, followed| {
-                followed.finding.is_none()
-                    && recovery(world, &followed.state).is_ok_and(|tried| tried.has_failed)
-            })),
+    /// Leaves out whatever the finding does not need, for as long as the oracle allows.
+    pub fn shorten(&self, way: &Way) -> Result<Way, Halted> {
+        let path = match way {
+            Way::Violation(path) => return self.needed_by(path).shorten_violation(path),
+            Way::Stall(path) => path,
+        };
+
+        let attempt = recovery(&mut self.world(), &self.follow(path)?.state)?;
+        if attempt.outcome == Outcome::Wrong {
+            return self.shorten(&Way::Violation([&path[..], &attempt.path].concat()));
         }
+
+        // Long attempts take too long to be made for each cut.
+        let outcome = attempt.outcome;
+        let test = if outcome == Outcome::Undecided { brief_recovery } else { recovery };
+        let shorter = self.cut(path, |world, end| {
+            end.finding.is_none() && test(world, &end.state).is_ok_and(|it| it.outcome == outcome)
+        });
+
+        self.oracle.allow(u64::MAX);
+        let holds = recovery(&mut self.world(), &self.follow(&shorter)?.state)?.outcome == outcome;
+        Ok(Way::Stall(if holds { shorter } else { path.clone() }))
+    }
+
+    fn shorten_violation(&self, path: &[Action]) -> Result<Way, Halted> {
+        let kind = |end: &Followed| end.finding.as_ref().map(discriminant);
+        let wanted = kind(&self.follow(path)?);
+        Ok(Way::Violation(self.cut(path, |_, end| kind(end) == wanted)))
     }
 
     fn cut(
@@ -31,8 +47,9 @@ impl Setting {
         path: &[Action],
         is_hit: impl Fn(&mut World<'_>, &Followed) -> bool,
     ) -> Vec<Action> {
-        let world = &mut self.world();
+        let world = &mut self.roomy_world();
         let follow = &mut |script: &[Action]| {
+            self.oracle.check().ok()?;
             let followed = self.follow_in(world, script).ok()?;
             is_hit(world, &followed).then_some(followed.path)
         };
@@ -63,9 +80,10 @@ impl Setting {
         })
     }
 
-    /// For each delivery of a path, the step that has most likely sent its message.
+    /// For each delivery of a path, the step that has most likely sent its message, or has broken
+    /// its link.
     fn causes(&self, path: &[Action]) -> Option<Vec<Option<usize>>> {
-        let mut world = self.world();
+        let mut world = self.roomy_world();
         let mut state = world.start().ok()?;
         let mut senders = BTreeMap::new();
         let mut causes = Vec::new();
@@ -77,6 +95,17 @@ impl Setting {
                 Action::Deliver { from, to, place } => {
                     let message = world.queue(before.link(from, to))[usize::from(place)];
                     senders.get(&(to, message)).copied()
+                }
+                Action::Notice { broker, peer } => {
+                    path[..step].iter().rposition(|earlier| match *earlier {
+                        Action::Cut { one, other } => {
+                            (one, other) == (broker.min(peer), broker.max(peer))
+                        }
+                        Action::Restart { broker, .. } | Action::PowerLoss { broker, .. } => {
+                            broker == peer
+                        }
+                        _ => false,
+                    })
                 }
                 _ => None,
             });

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use klog_blackbox::{Replayed, Subject, Trace, replay, told};
+use klog_blackbox::{Finding, Replayed, Subject, Trace, replay, told};
 use klog_check::cli::formats::ci::{Case, CaseResult};
 use klog_check::screen::{table_width, wrap};
 use klog_search::text::counted;
@@ -18,7 +18,7 @@ pub fn is_searched(path: &Path) -> bool {
 }
 
 pub fn run(command: &str, paths: &[PathBuf], format: Format) -> Result<u8, String> {
-    let subject = Subject::exec(command, true, None);
+    let subject = Subject::exec(command, true);
     let mut text = String::new();
     let mut cases = Vec::new();
     let mut replays = Vec::new();
@@ -27,6 +27,10 @@ pub fn run(command: &str, paths: &[PathBuf], format: Format) -> Result<u8, Strin
         let name = path.display().to_string();
         let replayed = replay_file(&subject, path).map_err(|error| format!("{name}: {error}"))?;
         let (said, result) = match &replayed.finding {
+            Some(trace) if matches!(trace.header.finding, Finding::Undecided { .. }) => {
+                let said = format!("{name} is UNDECIDED.\n{}", told(trace, table_width()));
+                (said.clone(), CaseResult::Inconclusive(said))
+            }
             Some(trace) => {
                 let said = format!("{name} FAILS.\n{}", told(trace, table_width()));
                 let headline = klog_show::searched::headline(trace);
@@ -42,7 +46,11 @@ pub fn run(command: &str, paths: &[PathBuf], format: Format) -> Result<u8, Strin
         cases.push(Case { name, result });
     }
 
-    let verdict = Verdict::of(cases.iter().any(|case| case.result.is_failure()).then_some(DIFFERS));
+    let has = |is_such: fn(&CaseResult) -> bool| cases.iter().any(|case| is_such(&case.result));
+    let has_failed = has(|result| matches!(result, CaseResult::Failed(..)));
+    let is_undecided = has(|result| matches!(result, CaseResult::Inconclusive(_)));
+    let verdict = Verdict::of(has_failed.then_some(DIFFERS))
+        .incomplete_if(is_undecided, "it could not be decided whether the replica stalls");
     let document = json!({"schema": "klog-conform-searched/1", "replays": replays});
     let results = Results { title: "conform replay", text, document, cases, seconds: 0.0 };
     Ok(results.print(format, &verdict))

@@ -1,6 +1,7 @@
 //! The result of `conform search` in each of the formats that `check run` has.
 
 use std::path::Path;
+use std::time::Duration;
 
 use klog_blackbox::{Finding, Report, told};
 use klog_check::cli::formats::ci::{Case, CaseResult};
@@ -11,9 +12,13 @@ use serde_json::json;
 use crate::cli::results::{Format, Results};
 use crate::cli::verdict::Verdict;
 
-/// The properties that every search checks.
-const BUILT_IN: [&str; 4] =
-    ["acknowledged-survives", "logs-agree", "keeps-running", "acknowledges-again"];
+const TITLE: &str = "conform search";
+const SCHEMA: &str = "klog-conform-search/2";
+
+/// Prints an error, and returns the exit code.
+pub fn print_error(format: Format, error: &str) -> u8 {
+    Results::print_error(TITLE, SCHEMA, format, error)
+}
 
 /// Prints the report, and returns the exit code. `saved` is the recorded trace.
 pub fn print_report(
@@ -22,17 +27,18 @@ pub fn print_report(
     verdict: &Verdict,
     command: &str,
     saved: Option<&Path>,
+    took: Duration,
 ) -> u8 {
     let mut document = json!(report);
-    document["schema"] = json!("klog-conform-search/1");
+    document["schema"] = json!(SCHEMA);
     document["answer"] = json!(report.headline());
     document["trace"] = json!(saved.map(Path::to_string_lossy));
 
     let results = Results {
-        title: "conform search",
+        title: TITLE,
         text: colourize(report.text(table_width())) + &next(report, command, saved),
         cases: cases(report, verdict),
-        seconds: report.runs.iter().map(|run| run.seconds).sum(),
+        seconds: took.as_secs_f64(),
         document,
     };
     results.print(format, verdict)
@@ -58,16 +64,17 @@ fn next(report: &Report, command: &str, saved: Option<&Path>) -> String {
 
 /// One case for each property, and one that does not pass if the search fell short.
 fn cases(report: &Report, verdict: &Verdict) -> Vec<Case> {
-    let properties = BUILT_IN.into_iter().chain(report.invariants.iter().map(String::as_str));
+    let properties =
+        Finding::PROPERTIES.into_iter().chain(report.invariants.iter().map(String::as_str));
     let failed = report.finding.as_ref().map(|trace| &trace.header.finding).map(Finding::property);
 
     let case = |name: &str| {
         let result = match &report.finding {
-            Some(trace) if failed == Some(name) => {
+            Some(trace) if failed == Some(name) && verdict.reason().is_none() => {
                 CaseResult::Failed(report.headline(), told(trace, WIDTH))
             }
             _ if *verdict == Verdict::Passed => CaseResult::Passed,
-            _ => CaseResult::Skipped("no size was exhausted for this property".into()),
+            _ => CaseResult::Skipped("the search has ended before it could pass".into()),
         };
         Case { name: name.to_owned(), result }
     };

@@ -3,7 +3,7 @@
 use std::fs;
 
 use schemars::generate::SchemaSettings;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::support::{CommandResult, golden, read, run, unwrapped};
 
@@ -55,6 +55,12 @@ fn a_program_that_breaks_the_protocol_gets_one_line() {
         ("echo oh no >&2; exit 4".into(), "did not greet, but ended (exit status: 4): oh no"),
         (r#"echo '{"protocol":1}'"#.into(), "speaks protocol 1"),
         (r#"echo '{"protocol":2,"power-loss":true}'"#.into(), "write `power_losses`"),
+        (r#"echo '{"protocol":2,"partitions":true}'"#.into(), "unknown field `partitions`"),
+        (answering(r#"{"state":0,"log":[],"hw":0,"acks":[]}"#), "unknown field `acks`"),
+        (
+            answering(r#"{"state":0,"log":[0],"epochs":[1,1],"hw":0}"#),
+            "2 `epochs` for a `log` of 1",
+        ),
         (answering("hello"), "printed `hello`"),
         (answering(r#"{"state":0,"hw":0}"#), "missing field `log`"),
         (answering(r#"{"log":[],"hw":0}"#), "without a `state`"),
@@ -94,6 +100,115 @@ fn every_format_reports_a_death_as_text() {
     let xml = printed("junit");
     let xml = roxmltree::Document::parse(&xml).unwrap();
     assert_eq!(xml.root_element().attribute("failures"), Some("1"));
+}
+
+#[test]
+fn every_format_reports_an_error() {
+    let printed = |format| {
+        let result = search(&answering("<oops>"), &["--format", format]);
+        assert_eq!(result.code, Some(2), "{}", result.err);
+        assert!(result.out.contains("oops"), "{format}: {}", result.out);
+        result.out
+    };
+
+    let document: Value = serde_json::from_str(&printed("json")).unwrap();
+    assert_eq!((&document["verdict"], &document["exit"]), (&json!("error"), &json!(2)));
+    assert!(printed("jsonl").lines().all(|line| serde_json::from_str::<Value>(line).is_ok()));
+    assert!(printed("github").starts_with("::error "));
+
+    let xml = printed("junit");
+    let xml = roxmltree::Document::parse(&xml).unwrap();
+    assert_eq!(xml.root_element().attribute("errors"), Some("1"));
+}
+
+#[test]
+fn an_interruption_gives_a_report_even_if_the_program_hangs() {
+    for greeting in ["", &format!("{GREETING};")] {
+        let program = format!("{greeting} kill -s INT $PPID; read -r line; read -r line");
+        let result = search(&program, &["--format", "json"]);
+        let document: Value = serde_json::from_str(&result.out).unwrap();
+        assert_eq!((result.code, &document["verdict"]), (Some(130), &json!("interrupted")));
+    }
+}
+
+#[test]
+fn a_death_is_quoted_by_its_message_in_four_languages() {
+    for (stack, quoted) in [
+        (
+            "panic: no log\n\ngoroutine 1 [running]:\nmain.main()\n\t/a.go:5 +0x1\nexit status 2",
+            "panic: no log",
+        ),
+        (
+            "Exception in thread \"main\" A: outer\n\tat B.c\nCaused by: C: no log\n\t... 3 more",
+            "Caused by: C: no log",
+        ),
+        (
+            "Traceback (most recent call last):\n  File \"a.py\"\nKeyError: no log\nsecond line",
+            "KeyError: no log",
+        ),
+        (
+            "\nthread 'main' (7) panicked at a.rs:5:9:\nno log\nstack backtrace:\n  0: main\nnote: more",
+            "no log, at a.rs:5:9",
+        ),
+    ] {
+        let stderr = shlex::try_quote(&format!("a line of its log\n{stack}")).unwrap().into_owned();
+        let dying = format!("{GREETING}; read -r line; printf '%s\\n' {stderr} >&2; exit 1");
+        let document: Value =
+            serde_json::from_str(&search(&dying, &["--format", "json"]).out).unwrap();
+        let how = &document["finding"]["header"]["finding"]["how"];
+        assert_eq!(how, &json!(format!("ended (exit status: 1): {quoted}")));
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn neither_threads_nor_a_program_that_sleeps_change_the_report() {
+    let sleeps = ("    question = ", "    __import__(\"time\").sleep(0.0005)\n    question = ");
+    for (bug, code) in [(&[][..], 0), (&[ANY_EPOCH], 17)] {
+        let report = |changes: &[(&str, &str)], threads| {
+            let (_folder, command) = changed(&[bug, changes].concat());
+            let result =
+                search(&command, &["--effort=0.01", "--format=json", "--threads", threads]);
+            assert_eq!(result.code, Some(code), "{}", result.err);
+
+            let mut document: Value = serde_json::from_str(&result.out).unwrap();
+            document["runs"]
+                .as_array_mut()
+                .unwrap()
+                .iter_mut()
+                .for_each(|run| run["seconds"] = json!(0));
+            document
+        };
+        let alone = report(&[], "1");
+        assert_eq!(report(&[], "4"), alone);
+        assert_eq!(report(&[sleeps], "3"), alone);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_bug_of_late_epochs_is_found_unless_the_time_ends() {
+    let rare = r#""log" in body and (body["epoch"] >= state["epoch"] or state["epoch"] > 4 < state["hw"] + 1)"#;
+    assert_eq!(search(&changed(&[(ANY_EPOCH.0, rare)]).1, &[]).code, Some(17));
+    assert_eq!(search(&format!("python3 {BACKUP}"), &["--max-seconds", "1"]).code, Some(3));
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_order_of_keys_counts_unless_the_program_shuffles_them() {
+    let size = ["--failures", "1"];
+    // Both orders have the same values. Only one of them can be reached first.
+    let ends = "    log, hw, leads =";
+    let with = |order: &str| {
+        let check = format!("    assert list(state[\"ends\"]) != {order}\n{ends}");
+        let later = check.replace("assert ", "assert kind != \"produce\" or ");
+        search(&changed(&[(ends, &later)]).1, &size).code
+    };
+    assert_eq!([with(r#"["2", "3"]"#), with(r#"["3", "2"]"#)], [Some(17); 2]);
+
+    let shuffle =
+        r#"{"state": dict(__import__("random").sample(list(state.items()), len(state))),"#;
+    assert_eq!(search(&changed(&[(r#"{"state": state,"#, shuffle)]).1, &size).code, Some(0));
 }
 
 #[test]
@@ -155,8 +270,19 @@ fn a_program_that_keeps_its_state_has_the_same_states_by_its_digest() {
     let (_folder, whole) = keeping("state", &[]);
     assert_eq!(search(&whole, &size).out, search(&format!("python3 {BACKUP}"), &size).out);
 
+    let skips = [
+        ("state=True", "state=True, skips=True"),
+        ("    print(json.dumps({**", "    \"skip\" in question or print(json.dumps({**"),
+    ];
+    let (_folder, skipping) = keeping("state", &skips);
+    let brief = ["--effort", "0.01"];
+    assert_eq!(search(&skipping, &brief).out, search(&whole, &brief).out);
+
     let (_folder, partial) = keeping("state[\"log\"]", &[]);
     assert!(search(&partial, &size).err.contains("in two ways"));
+
+    let ignored_timer = ("state=True", "state=True, timers=['ignored']");
+    assert_eq!(search(&keeping("None", &[ignored_timer]).1, &brief).code, Some(15));
 
     let (_folder, none) = keeping("None", &[ANY_EPOCH]);
     assert_eq!(search(&none, &[]).code, Some(17));

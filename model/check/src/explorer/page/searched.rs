@@ -9,7 +9,7 @@ use klog_show::searched::{explanation, headline, sentences};
 use klog_show::sequence::Diagram;
 use klog_show::text::capitalized;
 use klog_show::workbench::{self, Beyond, ListedStep, Player, WITHOUT_SCRIPT};
-use klog_trace::searched::{Action, Finding, Sent, Step, Trace, View};
+use klog_trace::searched::{Action, Finding, Sent, Step, Trace};
 use maud::{Markup, PreEscaped, html};
 
 use super::{legend_button, menus, shell};
@@ -59,10 +59,10 @@ fn turn(trace: &Trace, number: usize) -> Option<Turn> {
 
     let mut logs = trace.after(number - 1).brokers.iter().zip(&trace.after(number).brokers);
     let drops_acknowledged = logs.any(|(before, after)| {
-        trace.steps[..number].iter().flat_map(|step| &step.ack).any(|ack| {
-            let has_it = |view: &View| view.log.get(usize::from(ack.offset)) == Some(&ack.record);
-            has_it(before) && !has_it(after)
-        })
+        trace.steps[..number]
+            .iter()
+            .flat_map(|step| &step.ack)
+            .any(|ack| before.has(*ack) && !after.has(*ack))
     });
     if drops_acknowledged {
         return Some(Turn::Truncated);
@@ -73,11 +73,16 @@ fn turn(trace: &Trace, number: usize) -> Option<Turn> {
 fn milestones(trace: &Trace) -> Vec<(usize, &'static str)> {
     let last = trace.steps.len();
     let finding = match trace.header.finding {
-        Finding::Loss { .. } => (last, "lost"),
+        Finding::Loss { .. } | Finding::LostCommit { .. } => (last, "lost"),
         Finding::Divergence { .. } => (last, "diverged"),
         Finding::Death { .. } => (last, "died"),
-        Finding::Invariant { .. } => (last, "violated"),
         Finding::Stall { after } => (after, "stalled"),
+        Finding::Undecided { after } => (after, "undecided"),
+        Finding::TwoLeaders { .. }
+        | Finding::Invention { .. }
+        | Finding::Repetition { .. }
+        | Finding::FallingHw { .. }
+        | Finding::Invariant { .. } => (last, "violated"),
     };
     let acknowledged = (1..last).find(|number| turn(trace, *number) == Some(Turn::Acknowledged));
     [finding].into_iter().chain(acknowledged.map(|number| (number, "acknowledged"))).collect()

@@ -1,7 +1,7 @@
 //! Draws the cluster of a user's own replica: the controller, the logs and what is acknowledged.
 
 use klog_trace::action::{CONTROLLER, Node};
-use klog_trace::searched::{Ack, Cluster, Finding, Metadata, Trace};
+use klog_trace::searched::{Ack, Cluster, Finding, Metadata, Trace, View};
 
 use super::{
     CELL_HEIGHT, COLUMN_WIDTH, COMMITTED_HEIGHT, Canvas, FIRST_COLUMN_X, Mark, ROW_HEIGHT, Row,
@@ -19,7 +19,7 @@ const ROW_GAP: usize = 14;
 pub fn draw(trace: &Trace, steps: usize) -> (String, String) {
     let now = trace.after(steps);
     let acknowledged = acknowledged(trace, steps);
-    let ends = now.brokers.iter().map(|view| view.log.len().max(view.hw.into()));
+    let ends = now.brokers.iter().map(|view| view.log.len().max(column_of(view, view.hw)));
     let columns = ends.fold(acknowledged.len(), usize::max) + 1;
 
     let mut bottom = if now.controller.is_some() { CONTROLLER_HEIGHT } else { 0 };
@@ -61,13 +61,21 @@ pub fn draw(trace: &Trace, steps: usize) -> (String, String) {
     (element(&summary.join(", "), canvas.width, height, &shape, &canvas.body), shape)
 }
 
+/// An offset far beyond a log is drawn a little beyond it.
+fn column_of(view: &View, offset: u64) -> usize {
+    offset.min(view.log.len() as u64 + 8) as usize
+}
+
 /// The record that these steps have first acknowledged at each offset.
 fn acknowledged(trace: &Trace, steps: usize) -> Vec<Option<u8>> {
     let mut records = Vec::new();
-    for &Ack { record, offset } in trace.steps[..steps].iter().flat_map(|step| &step.ack) {
-        let offset = usize::from(offset);
-        records.resize(records.len().max(offset + 1), None);
-        records[offset].get_or_insert(record);
+    for step in &trace.steps[..steps] {
+        for &Ack { record, offset } in &step.ack {
+            let columns = step.after.brokers.iter().map(|view| column_of(view, offset));
+            let column = columns.max().unwrap_or(0);
+            records.resize(records.len().max(column + 1), None);
+            records[column].get_or_insert(record);
+        }
     }
     records
 }
@@ -75,10 +83,18 @@ fn acknowledged(trace: &Trace, steps: usize) -> Vec<Option<u8>> {
 /// Marks the record that a broker has lost, and each other acknowledged one that it lacks.
 fn marks(trace: &Trace, steps: usize, node: Node, acknowledged: &[Option<u8>]) -> Vec<Mark> {
     let mut marks = Vec::new();
-    if let Finding::Loss { leader, record, offset } = trace.header.finding
-        && (leader, steps) == (node, trace.steps.len())
+    let lost = match trace.header.finding {
+        Finding::Loss { leader, record, offset } => Some((leader, record, offset)),
+        Finding::LostCommit { broker, offset } => {
+            trace.first_commit(offset).map(|(.., entry)| (broker, entry.record, offset))
+        }
+        _ => None,
+    };
+    if let Some((loser, value, offset)) = lost
+        && (loser, steps) == (node, trace.steps.len())
     {
-        marks.push(Mark { offset: offset.into(), value: record, class: "lost", word: "lost" });
+        let offset = column_of(view(trace.end(), node), offset);
+        marks.push(Mark { offset, value, class: "lost", word: "lost" });
     }
 
     for (offset, record) in acknowledged.iter().enumerate() {
@@ -123,7 +139,7 @@ impl Canvas<'_, Trace, Cluster> {
     fn entries(&mut self, node: Node, marks: &[Mark]) {
         let y = self.rows[usize::from(node)].top;
         let shown = view(self.now, node);
-        let hw = usize::from(shown.hw);
+        let hw = column_of(shown, shown.hw);
 
         for offset in self.offsets.clone() {
             let entry = |cluster: &Cluster| view(cluster, node).log.get(offset).copied();
@@ -134,7 +150,8 @@ impl Canvas<'_, Trace, Cluster> {
         self.highlight_if_changed(|cluster| view(cluster, node).hw, corner, (44, 16));
 
         for (offset, value) in shown.log.iter().enumerate() {
-            self.cell(node, offset, y + 7, Some(offset < hw), None, *value);
+            let epoch = shown.epochs.get(offset).and_then(|epoch| u8::try_from(*epoch).ok());
+            self.cell(node, offset, y + 7, Some(offset < hw), epoch, *value);
         }
         self.ends_and_marks(node, y, shown.log.len(), Some(hw), marks);
     }

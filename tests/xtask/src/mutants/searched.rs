@@ -4,7 +4,7 @@
 //! too. A mutant *acts* if one of its answers differs. Only then is it searched, because otherwise
 //! the search would take the same course. A mutant with no line in the replica cannot act.
 //!
-//! The command takes six CPU minutes. It fails unless `misses.rs` explains exactly the mutants that
+//! The command takes a quarter of an hour. It fails unless `misses.rs` explains exactly the mutants that
 //! are missed.
 
 #[path = "../../../examples/search_replica.rs"]
@@ -49,7 +49,7 @@ fn searches() -> [(&'static str, Plan); 3] {
     [
         ("3/1/1", plan(Engine::Levelwise, Some(Size::of(3, 1, 1)))),
         ("3/1/2", plan(Engine::Levelwise, Some(Size::of(3, 1, 2)))),
-        ("walks", plan(Engine::Walks, None)),
+        ("walks", Plan { effort: 0.35, ..plan(Engine::Walks, None) }),
     ]
 }
 

@@ -10,7 +10,6 @@ pub enum Miss {
     Elsewhere,
     LacksInput,
     Harmless,
-    Deeper,
 }
 
 /// Each mutant, and what it needs.
@@ -64,16 +63,9 @@ const HARMLESS: &[&str] = &[
     "unknown-partition-before-metadata",
 ];
 
-/// Each mutant, and a size in which elections in a row make two logs diverge.
-const DEEPER: &[(&str, &str)] = &[
-    ("unfenced-fetch", "3/2/3"),
-    ("keep-follower-leo-on-re-election", "3/2/3"),
-    ("unfenced-truncation", "3/2/4"),
-];
-
 impl Miss {
-    pub const ALL: [Self; 5] =
-        [Self::Controller, Self::Elsewhere, Self::LacksInput, Self::Harmless, Self::Deeper];
+    pub const ALL: [Self; 4] =
+        [Self::Controller, Self::Elsewhere, Self::LacksInput, Self::Harmless];
 
     /// Why this mutant is expected to be missed, or `None` if it should be caught.
     pub fn of(name: &str) -> Option<Self> {
@@ -82,10 +74,8 @@ impl Miss {
             Some(if is_controller { Self::Controller } else { Self::Elsewhere })
         } else if find(LACKS_INPUT, name).is_some() {
             Some(Self::LacksInput)
-        } else if HARMLESS.contains(&name) {
-            Some(Self::Harmless)
         } else {
-            find(DEEPER, name).map(|_| Self::Deeper)
+            HARMLESS.contains(&name).then_some(Self::Harmless)
         }
     }
 
@@ -95,12 +85,11 @@ impl Miss {
             Self::Elsewhere => "they are in the storage, the quorum or the rest of the broker",
             Self::LacksInput => "they need a failure or an input that this search lacks",
             Self::Harmless => "they do no harm alone",
-            Self::Deeper => "they need a larger size, and the walks do not meet them",
         }
     }
 }
 
 /// What a search would need in order to catch this mutant, if that is listed.
 pub fn need(name: &str) -> Option<&'static str> {
-    find(LACKS_INPUT, name).or_else(|| find(DEEPER, name))
+    find(LACKS_INPUT, name)
 }

@@ -18,6 +18,9 @@ jobs:
           persist-credentials: false
       # A newer clippy has more lints.
       - run: rustup default 1.100.1
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: tests/examples/etcd/go.mod
       - uses: actions/setup-python@v6
       - uses: actions/setup-node@v6
         with:

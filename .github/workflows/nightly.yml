@@ -24,6 +24,7 @@ jobs:
           - brokers clients upgrade browser drivers libraries tutorial
           - engine slow-config slow-model slow-code tasks guides audit walks simulator results kafka
           - mutants planted former-faults
+          - benchmark
           - counts million
           - census
           - billion
@@ -38,6 +39,9 @@ jobs:
       - uses: actions/setup-node@v6
         with:
           node-version: 26
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: tests/examples/etcd/go.mod
       - uses: actions/setup-java@v5
         with:
           distribution: temurin

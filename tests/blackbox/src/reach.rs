@@ -64,8 +64,8 @@ impl Reach {
         let idle_timer = wants.timers.iter().zip(self.timers).find(|(_, count)| *count == 0);
         let unheeded = |input: &str| {
             format!(
-                "{input} never changed a broker; handle it, show its effect in the state or a digest, \
-                 take it out of the greeting"
+                "{input} never changed a broker; handle it, show its effect in the state or a \
+                 digest, take it out of the greeting"
             )
         };
 

@@ -1,8 +1,8 @@
 //! Finds out whether a cluster can acknowledge a new record once the failures have ended.
 //!
-//! A *fair run* delivers everything in turn. Whenever that is done, it is *stirred*: the leader gets
-//! a write, or a timer fires. An *attempt* is a fair run with random stirs. If all attempts fail,
-//! that is a stall only if every state that stirs can lead to has been seen.
+//! A *fair run* delivers everything in turn. Whenever that is done, it is *stirred*: the leader
+//! gets a write, or a timer fires. An *attempt* is a fair run with random stirs. If all attempts
+//! fail, that is a stall only if every state that stirs can lead to has been seen.
 
 use klog_trace::action::Node;
 use klog_trace::searched::Action;

@@ -125,7 +125,7 @@ fn align(setting: &Setting, recorded: &[Step]) -> Result<(Vec<Action>, usize), H
     Ok((path, taken))
 }
 
-/// Finds a step's message on its link. If that keeps its order, those before it are delivered first.
+/// Finds a step's message on its link. If that keeps its order, those before it arrive first.
 fn actions_for(world: &World<'_>, state: &State, step: &Step) -> Vec<Action> {
     let (Action::Deliver { from, to, .. } | Action::Duplicate { from, to, .. }) = step.action
     else {

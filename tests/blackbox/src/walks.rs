@@ -2,8 +2,8 @@
 //!
 //! Random steps seldom lose anything, because one stray message ends a reign, or brings a lagging
 //! broker up to date. So a walk goes in *rounds*. In each, a few brokers do one thing together, and
-//! the others hear nothing. Most walks go on from a *landmark*: a state of an earlier walk, in which
-//! some broker was in a rare situation.
+//! the others hear nothing. Most walks go on from a *landmark*: a state of an earlier walk, in
+//! which some broker was in a rare situation.
 
 mod mood;
 mod rounds;

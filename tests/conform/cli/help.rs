@@ -21,8 +21,8 @@ Exit codes:
 pub const SEARCH: &str = "\
 Without a size, it does a fixed amount of work, which takes a fast replica about a minute on two
 cores. It walks at random with two to five brokers, and exhausts small sizes. The result depends on
-the seed, and never on the machine. It exits with 17 on a finding, with 15 if too little happened for
-a pass, with 3 if it could not decide, and with 2 if the program does not keep to the protocol.
+the seed, and never on the machine. It exits with 17 on a finding, with 15 if too little happened
+for a pass, with 3 if it could not decide, and with 2 if the program does not keep to the protocol.
 
 Examples:
   conform search --exec 'python3 tests/examples/backup.py'

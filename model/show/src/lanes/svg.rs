@@ -719,11 +719,11 @@ impl<Context, State> Canvas<'_, Context, State> {
         }
         if is_occupied {
             self.rect("", (x - 2, y - 11), (CELL_WIDTH + 4, 13), 4);
-            self.text("mid", x + CELL_WIDTH / 2, y - 1, &format!("{word} v{value}"));
+            self.text("mid", x + CELL_WIDTH / 2, y - 1, &format!("{word} {}", entry(value)));
         } else {
             self.rect("", (x, y), CELL, 5);
             self.text("mid", x + CELL_WIDTH / 2, y + 11, word);
-            self.text("value mid", x + CELL_WIDTH / 2, y + 27, &format!("v{value}"));
+            self.text("value mid", x + CELL_WIDTH / 2, y + 27, &entry(value));
         }
         self.close();
     }

@@ -104,7 +104,8 @@ pub fn explanation(trace: &Trace) -> String {
             reigns.sort_unstable();
             let [(early, first), (late, second)] = reigns;
             format!(
-                "b{first} began to lead epoch {epoch} in step {early}, and b{second} in step {late}."
+                "b{first} began to lead epoch {epoch} in step {early}, and b{second} in step \
+                 {late}."
             )
         }
         Finding::Invention { broker, record } => format!(

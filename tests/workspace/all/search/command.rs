@@ -147,7 +147,7 @@ fn a_death_is_quoted_by_its_message_in_four_languages() {
             "KeyError: no log",
         ),
         (
-            "\nthread 'main' (7) panicked at a.rs:5:9:\nno log\nstack backtrace:\n  0: main\nnote: more",
+            "\nthread 'main' (7) panicked at a.rs:5:9:\nno log\nstack backtrace:\n  0: a\nnote:",
             "no log, at a.rs:5:9",
         ),
     ] {
@@ -188,8 +188,9 @@ fn neither_threads_nor_a_program_that_sleeps_change_the_report() {
 #[test]
 #[ignore = "slow"]
 fn a_bug_of_late_epochs_is_found_unless_the_time_ends() {
-    let rare = r#""log" in body and (body["epoch"] >= state["epoch"] or state["epoch"] > 4 < state["hw"] + 1)"#;
-    assert_eq!(search(&changed(&[(ANY_EPOCH.0, rare)]).1, &[]).code, Some(17));
+    let rare = r#"(body["epoch"] >= state["epoch"] or state["epoch"] > 4 and state["hw"] > 3)"#;
+    let rare = format!("{} and {rare}", ANY_EPOCH.1);
+    assert_eq!(search(&changed(&[(ANY_EPOCH.0, &rare)]).1, &[]).code, Some(17));
     assert_eq!(search(&format!("python3 {BACKUP}"), &["--max-seconds", "1"]).code, Some(3));
 }
 

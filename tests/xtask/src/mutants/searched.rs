@@ -4,8 +4,8 @@
 //! too. A mutant *acts* if one of its answers differs. Only then is it searched, because otherwise
 //! the search would take the same course. A mutant with no line in the replica cannot act.
 //!
-//! The command takes a quarter of an hour. It fails unless `misses.rs` explains exactly the mutants that
-//! are missed.
+//! The command takes a quarter of an hour. It fails unless `misses.rs` explains exactly the mutants
+//! that are missed.
 
 #[path = "../../../examples/search_replica.rs"]
 #[expect(dead_code, reason = "the example is a program too")]

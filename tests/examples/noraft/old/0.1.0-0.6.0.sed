@@ -1,0 +1,2 @@
+# No message can fail.
+s/(handle_message\(&?message\))\.unwrap\(\)/\1/

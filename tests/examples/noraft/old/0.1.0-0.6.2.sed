@@ -1,0 +1,1 @@
+s/^mod wire;/&\nmod old;\n#[allow(unused_imports)]\nuse old::*;/

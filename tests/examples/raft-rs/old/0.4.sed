@@ -1,0 +1,32 @@
+# Up to 0.4, raft-rs has no joint configurations, requested snapshots, slow disk or `slog`.
+# node.rs gives the rest its newer names.
+/^slog = /d
+s/^(raft = ).*(".[0-9.]+").*/\1\2/
+s/^protobuf = .*/protobuf = "~2.0"/
+
+s/^mod disk;/&\nmod old;/
+s/^use raft::\{StateRole.*/use old::*;\nuse raft::{StateRole::Leader, eraftpb::*, *};\nuse old::RawNode;/
+s/^use raft::\{GetEntriesContext.*/use raft::{eraftpb::*, *};/
+s/node: RawNode<Disk>/node: RawNode/
+s/Config::new\(id\)/Config { id, ..Config::default() }/
+/let logger/d
+s/, &logger\).unwrap\(\)/)/
+s/ConfState::from\(\((.*)\)\)\);/conf_state(\1));/
+s/members.voters\b/members.nodes/g
+/"outgoing"/d
+/"request-snapshot"/d
+s/raft.raft_log.persisted, (.*), raft.pending_request_snapshot/\1/
+s/ && applied <= log.persisted//
+s/raft.prs\(\).votes\(\)/\&raft.votes/
+s/(Message|ConfChange)(V2)?::parse_from_bytes/protobuf::parse_from_bytes::<\1>/
+s/ConfChangeV2/ConfChange/
+s/change.changes.push.*/(change.change_type, change.node_id) = (change_type, peer);/
+/change.transition/d
+s/(apply_conf_change\(&change\)).unwrap\(\)/\1/
+s/ready.snapshot\(\).is_empty\(\)/is_empty_snap(ready.snapshot())/
+s/vec!\[Entry \{ index, term, .*/vec![entry(index, term)];/
+
+/_: GetEntriesContext/d
+s/impl Into<Option<u64>>/u64/
+s/, at_least: u64, _: u64//
+s/at_least.max\(1\)/1/

@@ -1,0 +1,299 @@
+//! openraft behind the pipe of `conform search`. Its features are `reads`, `snapshots`, `members`,
+//! `transfers`, `pre-vote`, `durable` (a state machine on disk), `slow`, `crashes` and `reorder`.
+
+mod host;
+#[path = "../../pipe.rs"]
+mod pipe;
+
+use std::{collections::BTreeSet, io::Result, ops::RangeBounds, sync::Arc};
+
+use futures_util::{Stream, TryFutureExt, TryStreamExt};
+use host::{Process, TICK, has, reply};
+use openraft::type_config::alias::*;
+use openraft::{ChangeMembers::*, errors::*, network::*, raft::*, storage::*, *};
+use openraft_rt::{WatchReceiver, deterministic_rng::DeterministicRng};
+use serde_json::{Value, json};
+
+declare_raft_types!(C: D = u8, R = (), Node = (), AsyncRuntime = DeterministicRng<TokioRuntime>);
+type Entry = EntryOf<C>;
+type Snapshot = SnapshotOf<C, Vec<Entry>>;
+type Store = Arc<parking_lot::Mutex<State>>;
+type Reply<T, E = RPCError<C>> = std::result::Result<T, E>;
+type Append = AppendEntriesRequest<C>;
+type Transfer = TransferLeaderRequest<C>;
+type Transferred = TransferLeaderResponse<C>;
+
+#[derive(Clone, Default)]
+struct Log {
+    vote: Option<VoteOf<C>>,
+    purged: Option<LogIdOf<C>>,
+    entries: Vec<Entry>,
+    committed: Option<LogIdOf<C>>,
+}
+
+#[derive(Default)]
+struct State {
+    log: Log,
+    flushed: Log,
+    applied: Vec<Entry>,
+    snapshot: Option<Vec<Entry>>,
+}
+
+/// Changes the log at once. The disk follows in the same order.
+fn write(store: Store, change: impl FnOnce(&mut Log)) -> tokio::task::JoinHandle<()> {
+    change(&mut store.lock().log);
+    let log = store.lock().log.clone();
+    tokio::spawn(async move {
+        host::work("flush").await;
+        store.lock().flushed = log;
+    })
+}
+
+impl RaftLogReader<C> for Store {
+    async fn try_get_log_entries<R: RangeBounds<u64>>(&mut self, range: R) -> Result<Vec<Entry>> {
+        let entries = &self.lock().log.entries;
+        Ok(entries.iter().filter(|entry| range.contains(&entry.log_id.index)).cloned().collect())
+    }
+    async fn read_vote(&mut self) -> Result<Option<VoteOf<C>>> {
+        Ok(self.lock().log.vote)
+    }
+}
+
+impl RaftLogStorage<C> for Store {
+    type LogReader = Self;
+    async fn get_log_reader(&mut self) -> Self {
+        self.clone()
+    }
+    async fn get_log_state(&mut self) -> Result<LogState<C>> {
+        let Log { purged, entries, .. } = &self.lock().log;
+        Ok(LogState { last_purged_log_id: *purged, last_log_id: last(entries).or(*purged) })
+    }
+    async fn read_committed(&mut self) -> Result<Option<LogIdOf<C>>> {
+        Ok(self.lock().log.committed)
+    }
+    async fn save_committed(&mut self, committed: Option<LogIdOf<C>>) -> Result<()> {
+        self.lock().log.committed = committed; // It reaches the disk with the next write.
+        Ok(())
+    }
+    async fn save_vote(&mut self, vote: &VoteOf<C>) -> Result<()> {
+        Ok(write(self.clone(), |log| log.vote = Some(*vote)).await?)
+    }
+    async fn append<I: IntoIterator<Item = Entry>>(
+        &mut self,
+        new: I,
+        done: IOFlushed<C>,
+    ) -> Result<()> {
+        let flush = write(self.clone(), |log| log.entries.extend(new));
+        tokio::spawn(flush.map_ok(|()| done.io_completed(Ok(()))));
+        Ok(())
+    }
+    async fn truncate_after(&mut self, last: Option<LogIdOf<C>>) -> Result<()> {
+        let stays = |entry: &Entry| entry.log_id.index < last.next_index();
+        Ok(write(self.clone(), |log| log.entries.retain(stays)).await?)
+    }
+    async fn purge(&mut self, last: LogIdOf<C>) -> Result<()> {
+        self.lock().log.entries.retain(|entry| entry.log_id.index > last.index);
+        Ok(write(self.clone(), |log| log.purged = Some(last)).await?)
+    }
+}
+
+impl RaftStateMachine<C> for Store {
+    type SnapshotData = Vec<Entry>;
+    type SnapshotBuilder = Self;
+    async fn applied_state(&mut self) -> Result<(Option<LogIdOf<C>>, StoredMembershipOf<C>)> {
+        let meta = snapshot(self.lock().applied.clone()).meta;
+        Ok((meta.last_log_id, meta.last_membership))
+    }
+    async fn apply<S: Stream<Item = Result<EntryResponder<C>>> + Unpin>(
+        &mut self,
+        mut new: S,
+    ) -> Result<()> {
+        host::work("apply").await;
+        while let Some((entry, responder)) = new.try_next().await? {
+            self.lock().applied.push(entry);
+            responder.into_iter().for_each(|responder| responder.send(()));
+        }
+        Ok(())
+    }
+    async fn get_snapshot_builder(&mut self) -> Self {
+        self.clone()
+    }
+    async fn install_snapshot(&mut self, _: &SnapshotMetaOf<C>, data: Vec<Entry>) -> Result<()> {
+        host::work("apply").await;
+        self.lock().snapshot = Some(data.clone());
+        self.lock().applied = data;
+        Ok(())
+    }
+    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>> {
+        Ok(self.lock().snapshot.clone().map(snapshot))
+    }
+}
+
+impl RaftSnapshotBuilder<C> for Store {
+    type SnapshotData = Vec<Entry>;
+    async fn build_snapshot(&mut self) -> Result<Snapshot> {
+        host::work("snapshot").await;
+        let State { applied, snapshot: stored, .. } = &mut *self.lock();
+        Ok(snapshot(stored.insert(applied.clone()).clone()))
+    }
+}
+
+fn last(entries: &[Entry]) -> Option<LogIdOf<C>> {
+    entries.last().map(|entry| entry.log_id)
+}
+
+fn snapshot(applied: Vec<Entry>) -> Snapshot {
+    let mut meta = SnapshotMeta { last_log_id: last(&applied), ..SnapshotMeta::default() };
+    for Entry { log_id, payload } in &applied {
+        if let EntryPayload::Membership(members) = payload {
+            meta.last_membership = StoredMembership::new(Some(*log_id), members.clone());
+        }
+    }
+    Snapshot { meta, snapshot: applied }
+}
+
+struct Peer(u64);
+
+impl RaftNetworkFactory<C> for () {
+    type Network = Peer;
+    async fn new_client(&mut self, target: u64, _: &()) -> Peer {
+        Peer(target)
+    }
+}
+
+impl RaftNetworkV2<C> for Peer {
+    type SnapshotData = Vec<Entry>;
+    async fn append_entries(&mut self, rpc: Append, _: RPCOption) -> Reply<AppendResult<C>> {
+        let result: StreamAppendResult<C> = host::call(self.0, "append", rpc).await.map_err(cut)?;
+        Ok(result.map_err(Into::into))
+    }
+    async fn vote(&mut self, rpc: VoteRequest<C>, _: RPCOption) -> Reply<VoteResponse<C>> {
+        Ok(host::call(self.0, "vote", rpc).await.map_err(cut)?)
+    }
+    async fn pre_vote(&mut self, rpc: VoteRequest<C>, _: RPCOption) -> Reply<VoteResponse<C>> {
+        Ok(host::call(self.0, "pre-vote", rpc).await.map_err(cut)?)
+    }
+    async fn transfer_leader(&mut self, rpc: Transfer, _: RPCOption) -> Reply<Transferred> {
+        Ok(host::call(self.0, "take-over", rpc).await.map_err(cut)?)
+    }
+    async fn full_snapshot(
+        &mut self,
+        vote: VoteOf<C>,
+        snapshot: Snapshot,
+        _cancel: impl Future,
+        _: RPCOption,
+    ) -> Reply<SnapshotResponse<C>, StreamingError<C>> {
+        Ok(host::call(self.0, "snapshot", (vote, snapshot.snapshot)).await.map_err(cut)?)
+    }
+}
+
+fn cut(error: impl std::error::Error + 'static) -> Unreachable<C> {
+    Unreachable::new(&error)
+}
+
+async fn start(id: u64, store: Store) -> Raft<C, Store> {
+    let config = Config {
+        heartbeat_interval: TICK,
+        election_timeout_min: 3 * TICK / 2,
+        election_timeout_max: 3 * TICK,
+        max_payload_entries: 2,
+        max_in_snapshot_log_to_keep: 0,
+        enable_pre_vote: Some(has("pre-vote")),
+        ..Config::default()
+    };
+    let raft = Raft::new(id, Arc::new(config.validate().unwrap()), (), store.clone(), store);
+    DeterministicRng::<TokioRuntime>::scope(id, raft).await.unwrap()
+}
+
+/// Handles a request of a peer, a client or an operator. Whoever is refused gets no response.
+async fn handle(raft: Raft<C, Store>, store: Store, input: Value) {
+    let peer = input["peer"].as_u64().unwrap_or_default();
+    let append = |rpc| raft.append_entries(rpc).map_ok(|it| it.map_err(StreamAppendError::from));
+    match host::name(&input) {
+        "append" => reply(&input, append).await,
+        "vote" => reply(&input, |rpc| raft.vote(rpc)).await,
+        "pre-vote" => reply(&input, |rpc| raft.pre_vote(rpc)).await,
+        "take-over" => reply(&input, |rpc| raft.handle_transfer_leader(rpc)).await,
+        "snapshot" => {
+            reply(&input, |(vote, data)| raft.install_full_snapshot(vote, snapshot(data))).await
+        }
+        "produce"
+            if let Ok(done) = raft.client_write(input["record"].as_u64().unwrap() as u8).await =>
+        {
+            pipe::emit("ack", json!({"record": input["record"], "offset": done.log_id.index}));
+        }
+        "read" if raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_ok() => {
+            pipe::emit("served", json!({"read": input["read"], "end": store.lock().applied.len()}));
+        }
+        "compact" => _ = raft.trigger().snapshot().await,
+        "transfer" => _ = raft.trigger().transfer_leader(peer).await,
+        "add" => _ = raft.change_membership(AddVoters([(peer, ())].into()), false).await,
+        "remove" => _ = raft.change_membership(RemoveVoters([peer].into()), false).await,
+        _ => {}
+    }
+}
+
+struct Broker {
+    id: u64,
+    process: Process,
+    store: Store,
+    raft: Raft<C, Store>,
+}
+
+impl pipe::Broker for Broker {
+    fn new(id: u64, brokers: &[u64]) -> Self {
+        let (mut process, store) = (Process::new(id), Store::default());
+        let raft = process.start(start(id, store.clone()));
+        let mut voters = BTreeSet::from_iter(brokers.to_vec());
+        voters.retain(|&voter| voter <= 3 || !has("members"));
+        if voters.contains(&id) {
+            process.start(raft.initialize(voters)).unwrap();
+        }
+        Self { id, process, store, raft }
+    }
+
+    fn take(&mut self, input: &Value) {
+        let Self { id, process, store, raft } = self;
+        if input["kind"] == "restart" {
+            process.restart(*id);
+            let State { flushed, applied, snapshot, .. } = std::mem::take(&mut *store.lock());
+            let applied = if has("durable") { applied } else { Vec::new() };
+            *store.lock() = State { log: flushed.clone(), flushed, applied, snapshot };
+            *raft = process.start(start(*id, store.clone()));
+        }
+        process.take(input, handle(raft.clone(), store.clone(), input.clone()));
+        raft.metrics().borrow_watched().running_state.as_ref().unwrap();
+    }
+
+    fn show(&self) -> Value {
+        let RaftMetrics { vote, state, membership_config, .. } =
+            self.raft.metrics().borrow_watched().clone();
+        let State { log, applied, snapshot, .. } = &*self.store.lock();
+        let start = snapshot.as_ref().map_or(0, Vec::len) as u64;
+        let entries = log.entries.iter().filter(|entry| entry.log_id.index >= start);
+        let record =
+            |it: &Entry| if let EntryPayload::Normal(data) = it.payload { data } else { 0 };
+        // Several leaders can share a term, and are then ordered by their ids.
+        let epoch = |leader: LeaderIdOf<C>| 10 * leader.term + leader.node_id;
+        let leads = state.is_leader() && vote.committed && log.vote == Some(vote);
+        let mut voters = membership_config.membership().get_joint_config().clone();
+        json!({
+            "log_start": start,
+            "log": Vec::from_iter(entries.clone().map(record)),
+            "epochs": Vec::from_iter(entries.map(|entry| epoch(entry.log_id.leader_id))),
+            "hw": log.committed.max(last(applied)).next_index(),
+            "applied": {"end": applied.len(), "state": Vec::from_iter(applied.iter().map(record))},
+            "leads": leads.then(|| epoch(vote.leader_id)),
+            "voters": voters.pop().unwrap_or_default(),
+            "outgoing": voters.pop().unwrap_or_default(),
+            "pending": self.process.pending(),
+            "facts": {"term": vote.leader_id.term, "role": state},
+        })
+    }
+}
+
+fn main() {
+    let members = [("members", "add", true), ("members", "remove", true)];
+    let others = [("snapshots", "compact", false), ("transfers", "transfer", true)];
+    host::serve::<Broker>(&["flush", "apply", "snapshot"], &[members, others].concat());
+}

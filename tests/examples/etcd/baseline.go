@@ -7,18 +7,18 @@ import (
 	"os"
 	"slices"
 	"strconv"
-
-	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// main is the benchmark's yardstick, which a maintainer could write in place of an adapter: random
-// walks in one process, on ordered links. Its first argument is a seed. It panics at a finding.
-func main() {
+// This is the benchmark's yardstick, which a maintainer could write in place of an adapter: random
+// walks in one process, on ordered links. Its first argument is a seed. It panics at a finding, and
+// never gets to the adapter's main.
+func init() {
 	random := rand.New(rand.NewPCG(must(strconv.ParseUint(os.Args[1], 10, 64)), 0))
 	for walks := 0; ; walks++ {
-		c := cluster{ids: []uint64{1, 2, 3, 4, 5}[:3+2*(walks%2)], acked: map[uint64]int{}}
+		c := cluster{ids: []uint64{1, 2, 3, 4, 5}[:3+2*(walks%2)], acked: map[uint64]byte{}}
 		for _, id := range c.ids {
-			c.tell(id, input{Kind: "start", Brokers: c.ids})
+			c.brokers[id] = newBroker(id, c.ids).(*broker)
+			c.tell(id, input{Kind: "start"})
 		}
 		for range 1000 {
 			c.step(random)
@@ -26,27 +26,31 @@ func main() {
 	}
 }
 
+type input = Input[message]
+
 type cluster struct {
 	ids     []uint64
-	brokers [6]broker
-	shown   [6]response
-	links   [6][6][]*pb.Message
+	brokers [6]*broker
+	shown   [6]View
+	links   [6][6][]message
 	isSlow  [6][6]bool
-	acked   map[uint64]int
+	acked   map[uint64]byte
 	newest  uint64
 	records byte
 }
 
 func (c *cluster) step(random *rand.Rand) {
 	a, b := c.ids[random.IntN(len(c.ids))], c.ids[random.IntN(len(c.ids))]
-	leads := c.shown[a].Leads > 0
+	leads := c.shown[a].Leads != nil
 
 	switch dice := random.IntN(100 * len(c.ids)); {
-	case dice < 6:
-		c.tell(a, input{Kind: "timer", Name: "election"})
-	case dice < 12 && leads:
-		c.tell(a, input{Kind: "timer", Name: "heartbeat"})
-	case dice < 40 && leads && c.records < 250:
+	case dice < 6 && !leads, dice >= 6 && dice < 12 && leads:
+		for range 3 {
+			if c.tell(a, input{Kind: "timer"}); len(step.Send) > 0 {
+				break
+			}
+		}
+	case dice >= 12 && dice < 40 && leads && c.records < 250:
 		c.records++
 		c.tell(a, input{Kind: "produce", Record: c.records})
 	case dice == 40:
@@ -67,22 +71,28 @@ func (c *cluster) step(random *rand.Rand) {
 }
 
 func (c *cluster) tell(id uint64, in input) {
-	out := c.brokers[id].take(id, in)
-	c.brokers[id].show(&out)
-	c.shown[id], c.newest = out, max(c.newest, out.Leads)
-	for _, sent := range out.Send {
-		c.links[id][sent.To] = append(c.links[id][sent.To], sent.Body)
+	step = effects{}
+	c.brokers[id].Take(in)
+	view := c.brokers[id].Show()
+	if c.shown[id] = view; view.Leads != nil {
+		c.newest = max(c.newest, *view.Leads)
 	}
-	for _, acked := range out.Ack {
-		c.acked[acked.Offset] = acked.Record
+	for _, sent := range step.Send {
+		c.links[id][sent.To] = append(c.links[id][sent.To], sent.Body.(message))
+	}
+	for _, acked := range step.Ack {
+		c.acked[acked["offset"].(uint64)] = acked["record"].(byte)
 	}
 
 	for _, other := range c.shown[1 : len(c.ids)+1] {
-		if both := min(out.HW, other.HW); !slices.Equal(out.Log[:both], other.Log[:both]) {
+		if both := min(view.HW, other.HW); !slices.Equal(view.Log[:both], other.Log[:both]) {
 			panic("two logs diverge")
 		}
+		if other.Leads == nil || *other.Leads != c.newest {
+			continue
+		}
 		for offset, record := range c.acked {
-			if other.Leads == c.newest && (int(offset) >= len(other.Log) || other.Log[offset] != record) {
+			if int(offset) >= len(other.Log) || other.Log[offset] != int(record) {
 				panic("a record is lost")
 			}
 		}

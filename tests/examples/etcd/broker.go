@@ -1,150 +1,298 @@
-// This program puts etcd's Raft library behind the pipe of `conform search`, with fixed members and
-// a disk that writes at once. The argument `batch1` puts one entry into each append, and `reorder`
-// lets messages overtake each other.
+// This program puts etcd's Raft behind the pipe of `conform search`. README.md has its arguments.
 package main
 
 import (
+	"fmt"
 	"io"
 	"log"
-	"os"
 	"slices"
+	"strings"
 
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 )
 
-// Index 1 is the snapshot that holds the members, so offset 0 is index 2.
-const firstIndex = 2
+func on(feature string) bool { return Has(feature) || Has("all") }
 
-type input struct {
-	Kind    string      `json:"kind"`
-	Name    string      `json:"name"`
-	Brokers []uint64    `json:"brokers"`
-	Peer    uint64      `json:"peer"`
-	Record  byte        `json:"record"`
-	Body    *pb.Message `json:"body"`
+func main() {
+	Ignored = append(Ignored, "logger", "callStats")
+	actions := Object{}
+	for name, feature := range map[string]string{
+		"compact": "snapshots", "transfer": "transfers",
+		"add": "members", "remove": "members", "learner": "learners", "replace": "joint",
+	} {
+		if on(feature) {
+			actions[name] = Object{"max": 3, "peer": name != "compact"}
+		}
+	}
+	wishes := Object{
+		"controller": false, "timers": []string{"tick"}, "clock": Has("lease"), "actions": actions,
+		"reads": on("reads"), "reordering": on("reorder"), "duplicates": on("duplicates"),
+	}
+	if on("async") || Has("slow") {
+		wishes["work"] = []string{"append", "apply"}
+	}
+	if on("crashes") {
+		wishes["power_losses"], wishes["writes"] = true, 3
+	}
+	Serve(wishes, newBroker)
 }
 
-type letter struct {
-	To   uint64      `json:"to"`
-	Body *pb.Message `json:"body"`
+// message shows its type by name in a trace.
+type message struct {
+	Name string `json:"type"`
+	*pb.Message
 }
 
-type ack struct {
-	Record int    `json:"record"`
-	Offset uint64 `json:"offset"`
+// machine is the state machine. Its history has each record and each change of members.
+type machine struct {
+	index, term uint64
+	history     string
+	members     *pb.ConfState
 }
 
-type response struct {
-	Send   []letter `json:"send,omitzero"`
-	Ack    []ack    `json:"ack,omitzero"`
-	Log    []int    `json:"log"`
-	Epochs []uint64 `json:"epochs"`
-	HW     uint64   `json:"hw"`
-	Leads  uint64   `json:"leads,omitzero"`
-	Digest uint64   `json:"digest"`
+func (m machine) snapshot() *pb.Snapshot {
+	metadata := &pb.SnapshotMetadata{Index: new(m.index), Term: new(m.term), ConfState: m.members}
+	return &pb.Snapshot{Data: []byte(m.history), Metadata: metadata}
+}
+
+func restore(snapshot *pb.Snapshot) machine {
+	at := snapshot.GetMetadata()
+	return machine{at.GetIndex(), at.GetTerm(), string(snapshot.Data), at.GetConfState()}
 }
 
 type broker struct {
-	node *raft.RawNode
-	disk *raft.MemoryStorage
-	// The records whose producer waits here.
-	waiting map[byte]bool
+	machine
+	id               uint64
+	disk             *raft.MemoryStorage
+	synced           *pb.HardState // The hard state that survives a power loss.
+	node             *raft.RawNode
+	status           raft.BasicStatus // The status at the last Ready.
+	held             *raft.Ready      // A Ready whose entries are still to be applied.
+	appends, applies []*pb.Message    // The queues of the asynchronous storage threads.
+	producers        []byte           // The records whose producer waits here.
+	reads            []raft.ReadState // The reads that wait for the state machine.
 }
 
-var silent = &raft.DefaultLogger{Logger: log.New(io.Discard, "", 0)}
-
-func check(err error) {
-	if err != nil {
-		panic(err)
+// Index 1 is a snapshot with the first voters, so the entry at offset 0 has index 2.
+func newBroker(id uint64, voters []uint64) Broker[message] {
+	if Has("alone") {
+		voters = voters[:1]
+	} else if on("members") {
+		voters = voters[:min(3, len(voters))]
 	}
+	disk, one := raft.NewMemoryStorage(), new(uint64(1))
+	check(disk.ApplySnapshot(machine{1, 1, "", &pb.ConfState{Voters: voters}}.snapshot()))
+	return &broker{id: id, disk: disk, synced: &pb.HardState{Term: one, Commit: one}}
 }
 
-func must[T any](value T, err error) T {
-	check(err)
-	return value
-}
-
-func has(argument string) bool { return slices.Contains(os.Args[1:], argument) }
-
-// take gives the broker an input, and returns its messages and acknowledgements.
-func (b *broker) take(id uint64, in input) (out response) {
-	switch {
-	case in.Kind == "start":
-		b.format(in.Brokers)
-		b.boot(id)
-	case in.Kind == "restart":
-		b.boot(id)
-	case in.Kind == "message":
-		_ = b.node.Step(in.Body)
-	case in.Kind == "disconnected":
+func (b *broker) Take(in Input[message]) {
+	Seed(b.id, b.status.GetTerm()) // The library draws its election timeouts from crypto/rand.
+	switch in.Kind {
+	case "start", "power-loss":
+		check(b.disk.SetHardState(b.synced))
+		b.boot()
+	case "restart":
+		b.boot()
+	case "timer":
+		if b.node.Tick(); Has("lease") {
+			Set("tick", 1)
+		}
+	case "message":
+		in.Body.Type = pb.MessageType(pb.MessageType_value[in.Body.Name]).Enum()
+		_ = b.node.Step(in.Body.Message)
+	case "disconnected":
 		b.node.ReportUnreachable(in.Peer)
-	case in.Kind == "produce":
-		b.waiting[in.Record] = b.node.Propose([]byte{in.Record}) == nil
-	case in.Name == "election":
-		check(b.node.Campaign())
-	case in.Name == "heartbeat" && b.leads():
-		b.node.Tick()
-	}
-
-	for b.node.HasReady() {
-		rd := b.node.Ready()
-		check(b.disk.Append(rd.Entries))
-		if !raft.IsEmptyHardState(rd.HardState) {
-			check(b.disk.SetHardState(rd.HardState))
+	case "produce":
+		if b.node.Propose([]byte{in.Record}) == nil {
+			b.producers = append(b.producers, in.Record)
 		}
-		for _, message := range rd.Messages {
-			out.Send = append(out.Send, letter{message.GetTo(), message})
-		}
-		for _, entry := range rd.CommittedEntries {
-			if record := recordOf(entry); b.waiting[record] {
-				delete(b.waiting, record)
-				out.Ack = append(out.Ack, ack{int(record), entry.GetIndex() - firstIndex})
-			}
-		}
-		b.node.Advance(rd)
+	case "read":
+		b.node.ReadIndex([]byte{in.Read})
+	case "action":
+		b.act(in.Name, in.Peer)
+	case "work":
+		b.work(in.Name)
 	}
-	return out
-}
-
-// show adds what the broker shows of itself.
-func (b *broker) show(out *response) {
-	entries, _ := b.disk.Entries(firstIndex, must(b.disk.LastIndex())+1, 1<<20)
-	out.Log, out.Epochs = make([]int, len(entries)), make([]uint64, len(entries))
-	for offset, entry := range entries {
-		out.Log[offset], out.Epochs[offset] = int(recordOf(entry)), entry.GetTerm()
+	for b.held == nil && b.node.HasReady() {
+		b.handle(b.node.Ready())
 	}
-
-	status := b.node.BasicStatus()
-	out.HW = status.GetCommit() + 1 - firstIndex
-	if b.leads() {
-		out.Leads = status.GetTerm()
+	for ; len(b.reads) > 0 && b.reads[0].Index <= b.index; b.reads = b.reads[1:] {
+		Served(b.reads[0].RequestCtx[0], b.index-1)
 	}
 }
 
-func (b *broker) format(members []uint64) {
-	one := new(uint64(1))
-	first := &pb.SnapshotMetadata{Index: one, Term: one, ConfState: &pb.ConfState{Voters: members}}
-	b.disk = raft.NewMemoryStorage()
-	check(b.disk.ApplySnapshot(&pb.Snapshot{Metadata: first}))
-	check(b.disk.SetHardState(&pb.HardState{Term: one, Commit: one}))
-}
-
-func (b *broker) boot(id uint64) {
+func (b *broker) boot() {
 	config := raft.Config{
-		ID: id, Storage: b.disk, Logger: silent,
-		HeartbeatTick: 1, ElectionTick: 1 << 20, MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 256,
+		ID: b.id, Storage: b.disk, HeartbeatTick: 1, ElectionTick: 2,
+		Logger:        &raft.DefaultLogger{Logger: log.New(io.Discard, "", 0)},
+		MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 256, DisableProposalForwarding: true,
+		PreVote: on("prevote"), CheckQuorum: on("checkquorum"),
+		AsyncStorageWrites: on("async"), StepDownOnRemoval: on("stepdown"),
 	}
-	if has("batch1") {
-		config.MaxSizePerMsg = 1
+	if on("batch1") {
+		config.MaxSizePerMsg, config.MaxInflightMsgs = 1, 2
 	}
-	b.node, b.waiting = must(raft.NewRawNode(&config)), map[byte]bool{}
+	if Has("lease") {
+		config.ReadOnlyOption, config.CheckQuorum = raft.ReadOnlyLeaseBased, true
+		Set("tick", 1)
+	}
+	*b = broker{id: b.id, disk: b.disk, synced: b.synced, node: must(raft.NewRawNode(&config))}
+	b.machine, b.status = restore(must(b.disk.Snapshot())), b.node.BasicStatus()
 }
 
-func (b *broker) leads() bool { return b.node.BasicStatus().RaftState == raft.StateLeader }
+func (b *broker) act(name string, peer uint64) {
+	voters, votes := b.members.Voters, slices.Contains(b.members.Voters, peer)
+	switch hard, _, _ := b.disk.InitialState(); {
+	case name == "compact" && must(b.disk.FirstIndex()) <= b.index && b.index <= hard.GetCommit():
+		must(b.disk.CreateSnapshot(b.index, b.members, []byte(b.history)))
+		check(b.disk.Compact(b.index))
+		b.synced = hard
+	case b.status.RaftState != raft.StateLeader:
+	case strings.Contains(b.history, fmt.Sprint("r", peer)): // A removed id must not come back.
+	case name == "transfer":
+		b.node.TransferLeader(peer)
+	case name == "add" && !votes:
+		b.change(fmt.Sprint("v", peer))
+	case name == "learner" && (!votes || len(voters) > 1):
+		b.change(fmt.Sprint("l", peer))
+	case name == "remove" && votes && len(voters) > 1:
+		b.change(fmt.Sprint("r", peer))
+	case name == "replace" && !votes:
+		b.change(fmt.Sprint("v", peer, " r", voters[0]))
+	}
+}
+
+func (b *broker) change(text string) {
+	_ = b.node.ProposeConfChange(&pb.ConfChangeV2{Changes: must(pb.ConfChangesFromString(text))})
+}
+
+func (b *broker) handle(rd raft.Ready) {
+	b.status, b.reads = b.node.BasicStatus(), append(b.reads, rd.ReadStates...)
+	if on("async") {
+		b.route(rd.Messages)
+		return
+	}
+	if Has("parallel") && raft.IsEmptySnap(rd.Snapshot) {
+		b.apply(rd.CommittedEntries)
+	}
+	b.save(rd.Snapshot, rd.Entries, rd.HardState, rd.MustSync)
+	b.route(rd.Messages)
+	if b.held = &rd; !Has("slow") || len(rd.CommittedEntries) == 0 {
+		b.work("apply")
+	}
+}
+
+func (b *broker) work(name string) {
+	var job *pb.Message
+	switch {
+	case b.held != nil:
+		b.apply(b.held.CommittedEntries)
+		b.node.Advance(*b.held)
+		b.held = nil
+	case name == "append":
+		job, b.appends = b.appends[0], b.appends[1:]
+		hard := &pb.HardState{Term: job.Term, Vote: job.Vote, Commit: job.Commit}
+		b.save(job.Snapshot, job.Entries, hard, len(job.Responses) > 0)
+	case name == "apply":
+		job, b.applies = b.applies[0], b.applies[1:]
+		b.apply(job.Entries)
+	}
+	b.route(job.GetResponses())
+}
+
+// save writes entries before the hard state, but a snapshot at once with both.
+func (b *broker) save(snapshot *pb.Snapshot, entries []*pb.Entry, hard *pb.HardState, sync bool) {
+	hasSnapshot := !raft.IsEmptySnap(snapshot)
+	if hasSnapshot || len(entries) > 0 {
+		Write()
+	}
+	if hasSnapshot {
+		check(b.disk.ApplySnapshot(snapshot))
+		b.machine = restore(snapshot)
+	}
+	check(b.disk.Append(entries))
+	if !raft.IsEmptyHardState(hard) {
+		if !hasSnapshot {
+			Write()
+		}
+		check(b.disk.SetHardState(hard))
+	}
+	if sync || hasSnapshot || !on("crashes") {
+		b.synced, _, _ = b.disk.InitialState()
+	}
+}
+
+func (b *broker) route(messages []*pb.Message) {
+	for _, m := range messages {
+		switch {
+		case m.GetTo() == raft.LocalAppendThread:
+			b.appends = append(b.appends, m)
+		case m.GetTo() == raft.LocalApplyThread:
+			b.applies = append(b.applies, m)
+		case m.GetTo() == b.id:
+			_ = b.node.Step(m)
+		case m.GetType() == pb.MsgSnap: // The snapshot on disk may not know a new member.
+			m.Snapshot = b.snapshot()
+			b.node.ReportSnapshot(m.GetTo(), raft.SnapshotFinish)
+			fallthrough
+		default:
+			Send(m.GetTo(), message{m.GetType().String(), m})
+		}
+	}
+}
+
+func (b *broker) apply(entries []*pb.Entry) {
+	for _, entry := range entries {
+		if entry.GetIndex() <= b.index {
+			continue
+		}
+		b.index, b.term = entry.GetIndex(), entry.GetTerm()
+		b.history += fmt.Sprint(" ", recordOf(entry))
+		if change := new(pb.ConfChangeV2); entry.GetType() == pb.EntryConfChangeV2 {
+			check(proto.Unmarshal(entry.Data, change))
+			b.members = b.node.ApplyConfChange(change)
+			b.history += pb.ConfChangesToString(change.Changes)
+		} else if slices.Contains(b.producers, recordOf(entry)) {
+			Ack(recordOf(entry), b.index-2)
+		}
+	}
+}
+
+func (b *broker) Show() View {
+	first := must(b.disk.FirstIndex())
+	entries, _ := b.disk.Entries(first, must(b.disk.LastIndex())+1, 1<<20)
+	view := View{
+		HW: b.status.GetCommit() - 1, Applied: Object{"end": b.index - 1, "state": b.history},
+		Voters: b.members.Voters, Outgoing: b.members.VotersOutgoing, Learners: b.members.Learners,
+		Facts:  Object{"term": b.status.GetTerm(), "role": b.status.RaftState.String()},
+		Epochs: []uint64{},
+	}
+	for _, job := range b.appends {
+		if view.Pending = []string{"append"}; !raft.IsEmptySnap(job.Snapshot) {
+			first, entries = restore(job.Snapshot).index+1, nil
+		}
+		if len(job.Entries) > 0 {
+			entries = slices.Concat(entries[:job.Entries[0].GetIndex()-first], job.Entries)
+		}
+	}
+	view.LogStart = first - 2
+	for _, entry := range entries {
+		view.Log = append(view.Log, int(recordOf(entry)))
+		view.Epochs = append(view.Epochs, entry.GetTerm())
+	}
+	if b.held != nil || len(b.applies) > 0 {
+		view.Pending = append(view.Pending, "apply")
+	}
+	if b.status.RaftState == raft.StateLeader {
+		view.Leads = new(b.status.GetTerm())
+	}
+	return view
+}
 
 func recordOf(entry *pb.Entry) byte {
-	if len(entry.Data) == 0 {
+	if entry.GetType() != pb.EntryNormal || len(entry.Data) == 0 {
 		return 0
 	}
 	return entry.Data[0]

@@ -2,6 +2,7 @@ module etcd-adapter
 
 go 1.27
 
-require go.etcd.io/raft/v3 v3.7.0
-
-require google.golang.org/protobuf v1.36.11 // indirect
+require (
+	go.etcd.io/raft/v3 v3.7.0
+	google.golang.org/protobuf v1.36.11
+)

@@ -11,17 +11,18 @@ s/node: RawNode<Disk>/node: RawNode/
 s/Config::new\(id\)/Config { id, ..Config::default() }/
 /let logger/d
 s/, &logger\).unwrap\(\)/)/
-s/ConfState::from\(\((.*)\)\)\);/conf_state(\1));/
+s/set_conf_state\((\(voters.*\)).into\(\)/set_conf_state(conf_state\1/
 s/members.voters\b/members.nodes/g
 /"outgoing"/d
 /"request-snapshot"/d
 s/raft.raft_log.persisted, (.*), raft.pending_request_snapshot/\1/
-s/ && applied <= log.persisted//
+s/ && applied <= raft.raft_log.persisted//
 s/raft.prs\(\).votes\(\)/\&raft.votes/
 s/(Message|ConfChange)(V2)?::parse_from_bytes/protobuf::parse_from_bytes::<\1>/
 s/ConfChangeV2/ConfChange/
 s/change.changes.push.*/(change.change_type, change.node_id) = (change_type, peer);/
 /change.transition/d
+s/(self.node.raft.become_follower\()raft.term/let term = raft.term; \1term/
 s/(apply_conf_change\(&change\)).unwrap\(\)/\1/
 s/ready.snapshot\(\).is_empty\(\)/is_empty_snap(ready.snapshot())/
 s/vec!\[Entry \{ index, term, .*/vec![entry(index, term)];/

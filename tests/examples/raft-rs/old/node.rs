@@ -8,9 +8,9 @@ use raft::{Config, ReadState, Ready};
 
 use crate::disk::Disk;
 
-pub fn conf_state(voters: Vec<u64>, learner: Option<u64>) -> ConfState {
+pub fn conf_state(voters: Vec<u64>, learners: Vec<u64>) -> ConfState {
     let mut members = ConfState::new();
-    (members.nodes, members.learners) = (voters, Vec::from_iter(learner));
+    (members.nodes, members.learners) = (voters, learners);
     members
 }
 

@@ -4,11 +4,10 @@ mod disk;
 #[path = "../../pipe.rs"]
 mod pipe;
 
-use disk::Disk;
-use pipe::emit;
 use protobuf::Message as _;
 use raft::{StateRole::Leader, eraftpb::ConfChangeTransition::*, prelude::*};
 use serde_json::{Value, json};
+use {disk::Disk, pipe::emit};
 
 fn on(feature: &str) -> bool {
     pipe::has(feature) || pipe::has("all")
@@ -37,14 +36,16 @@ fn boot(id: u64, disk: Disk, attempts: u8) -> Broker {
 
 impl pipe::Broker for Broker {
     fn new(id: u64, brokers: &[u64]) -> Self {
-        let (mut voters, mut machine) = (brokers.to_vec(), Snapshot::default());
-        let learner = voters.pop_if(|_| on("learners") && brokers.len() > 1);
-        voters.truncate(if on("members") { 3 } else { usize::MAX }); // The others are spares.
-        machine.mut_metadata().set_conf_state(ConfState::from((voters, learner)));
+        let most = if on("additions") || on("learners") { 3 } else { usize::MAX };
+        let (voters, rest) = brokers.split_at(most.min(brokers.len() - on("learners") as usize));
+        let learners = if on("learners") { rest } else { &[] }; // Otherwise they are spares.
+        let mut machine = Snapshot::default();
+        machine.mut_metadata().set_conf_state((voters.to_vec(), learners.to_vec()).into());
         boot(id, Disk { hard: HardState::default(), machine, entries: vec![Entry::default()] }, 0)
     }
 
     fn take(&mut self, input: &Value) {
+        let applied = self.node.store().offset(self.node.store().applied());
         let (id, node) = (self.node.raft.id, &mut self.node);
         let number = |field: &str| input[field].as_u64().unwrap();
         match input.get("name").unwrap_or(&input["kind"]).as_str().unwrap() {
@@ -68,10 +69,7 @@ impl pipe::Broker for Broker {
             "power-loss" => *self = boot(id, self.flushed.clone(), self.attempts),
             "flush" => self.flush(),
             "apply" => self.apply(),
-            "compact" => {
-                let disk = node.mut_store();
-                disk.entries.drain(..disk.offset(disk.applied()));
-            }
+            "compact" => _ = node.mut_store().entries.drain(..applied),
             "request-snapshot" => _ = node.request_snapshot(),
             _ if node.raft.state != Leader => {} // That includes `start`.
             "transfer" => node.transfer_leader(number("peer")),
@@ -128,9 +126,11 @@ impl Broker {
 
     /// Does the next thing that need not wait, and returns whether there was one.
     fn work(&mut self) -> bool {
-        let (log, applied) = (&self.node.raft.raft_log, self.node.store().applied());
-        if log.applied < applied && applied <= log.persisted {
+        let (raft, applied) = (&self.node.raft, self.node.store().applied());
+        if raft.raft_log.applied < applied && applied <= raft.raft_log.persisted {
             self.node.advance_apply_to(applied);
+        } else if raft.state == Leader && !raft.promotable() && pipe::has("step-down") {
+            self.node.raft.become_follower(raft.term, raft::INVALID_ID);
         } else if !self.unflushed.is_empty() && !on("slow-disk") {
             self.flush();
         } else if self.node.has_ready() {
@@ -218,9 +218,9 @@ fn main() {
         ("snapshots", "compact", json!({"max": 2})),
         ("requests", "request-snapshot", json!({"max": 2})),
         ("transfers", "transfer", json!({"max": 2, "peer": true})),
-        ("members", "add-voter", json!({"max": 2, "peer": true})),
-        ("members", "add-learner", json!({"max": 1, "peer": true})),
-        ("members", "remove", json!({"max": 2, "peer": true})),
+        ("additions", "add-voter", json!({"max": 2, "peer": true})),
+        ("demotions", "add-learner", json!({"max": 1, "peer": true})),
+        ("removals", "remove", json!({"max": 2, "peer": true})),
     ];
     let actions = actions.into_iter().filter(|it| on(it.0));
     let work = [("slow-disk", "flush"), ("slow-apply", "apply")];

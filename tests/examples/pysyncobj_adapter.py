@@ -1,145 +1,273 @@
-"""Puts PySyncObj behind the pipe of `conform search`, with a new network, clock and disk."""
+"""Puts PySyncObj behind the pipe of `conform search`, with a new network, clock and disk.
 
-import io
+Words on the command line turn features on, and `all` stands for the first six:
+
+journal    Brokers keep a journal. Without one none can restart, so it only loses its connections.
+crashes    With a journal, a broker can die between two writes.
+snapshots  An operator compacts logs.
+members    An operator adds and removes members, one at a time. The last broker is a spare.
+transfers  An operator moves the leadership.
+forwards   Followers get writes too. These have no record.
+eager      The leader sends each write at once.
+whole      Batches have their default size, and not that of two writes.
+large      A write has 3 kB of binary data.
+power      A power loss takes what the kernel has not written back of the journal.
+reorder    Messages overtake each other, as they cannot on one TCP connection.
+monotonic  A running broker dies if its commit index falls, or passes the end of its log.
+matches    A leader dies if a match index falls, which Raft rules out too.
+"""
+
 import json
+import logging
 import pickle
 import sys
+from functools import cache
+from types import SimpleNamespace
 from typing import Any
 
-from pysyncobj import FAIL_REASON, SyncObj, SyncObjConf, journal, replicated, syncobj
+import pipe
+from pipe import FILES, Json
+from pysyncobj import FAIL_REASON, SyncObj, SyncObjConf, journal, replicated, serializer, syncobj
 from pysyncobj.node import Node
 from pysyncobj.transport import Transport
 
-Json = dict[str, Any]
-NO_OP = b"\1"
-DISK: dict[str, Any] = {}
+WORDS = set(sys.argv[1:])
+if "all" in WORDS:
+    WORDS |= {"journal", "crashes", "snapshots", "members", "transfers", "forwards"}
+PAYLOAD = bytes(range(250)) * 12 if "large" in WORDS else "x" * 100
+CLOCK = SimpleNamespace(now=1)
 
 
-class File:
-    """The journal's file. All that is written survives a restart."""
-
-    def __init__(self, path: str, defaultContent: bytes) -> None:
-        self.data: io.BytesIO = DISK.setdefault(path, io.BytesIO(defaultContent))
-
-    def write(self, offset: int, values: bytes) -> None:
-        self.data.seek(offset)
-        self.data.write(values)
-
-    def read(self, offset: int, size: int) -> bytes:
-        return self.data.getvalue()[offset : offset + size]
+@cache
+def label_of(command: bytes) -> int | str:
+    """Returns a write's record, or a text such as "no-op" or "add 4"."""
+    if command == b"\1":
+        return "no-op"
+    what, argument, *_ = pickle.loads(command[1:])
+    return f"{what} {argument}" if command[0] else int(argument[0])
 
 
-class MetaFile:
-    """The small file beside the journal, which is replaced as a whole."""
-
-    def __init__(self, path: str) -> None:
-        self.path = path
-
-    def getMeta(self) -> Json:
-        return dict(DISK.get(self.path, {}))
-
-    def storeMeta(self, meta: Json) -> None:
-        DISK[self.path] = dict(meta)
+@cache
+def command_of(label: int | str) -> bytes:
+    if isinstance(label, int):
+        return b"\0" + pickle.dumps((0, (label, PAYLOAD)), 2)
+    what, _, peer = label.partition(" ")
+    return b"\2" + pickle.dumps([what, int(peer), Node(int(peer))], 2) if peer else b"\1"
 
 
-def record_of(command: bytes) -> int:
-    return 0 if command == NO_OP else int(pickle.loads(command[1:])[1][0])
+def convert(message: Json, command: Any, chunk: Any) -> Json:
+    """Converts the bytes in a message to JSON, or back."""
+    body = dict(message)
+    if "entries" in body:
+        body["entries"] = [(command(one), *rest) for one, *rest in body["entries"]]
+    if "command" in body:
+        body["command"] = command(body["command"])
+    if "data" in body:
+        body["data"] = chunk(body["data"], "latin-1")
+    if body.get("serialized"):
+        body["serialized"] = (chunk(body["serialized"][0], "latin-1"), *body["serialized"][1:])
+    return body
 
 
-def command_of(record: int) -> bytes:
-    return b"\0" + pickle.dumps((0, (record,)), 2) if record else NO_OP
+class Network(Transport):  # type: ignore[misc]
+    """Like the library's own transport, this talks only to the members that it knows."""
+
+    def __init__(self, me: int) -> None:
+        super().__init__(None, None, None)
+        self.me = me
+
+    def addNode(self, node: Any) -> None:
+        if node.id != self.me:
+            self._onNodeConnected(node)
+
+    def dropNode(self, node: Any) -> None:
+        self._onNodeDisconnected(node)
+
+    def send(self, node: Any, message: Json) -> bool:
+        if message.get("serialized", True) is None:
+            CLOCK.now += 1  # While it writes a snapshot, a leader repeats this until time is up.
+        if node.id != self.me:
+            pipe.emit("send", {"to": node.id, "body": convert(message, label_of, bytes.decode)})
+        return True
 
 
-def with_entries(message: Json, convert: Any) -> Json:
-    if "entries" not in message:
-        return message
-    return {**message, "entries": [(convert(one), *rest) for one, *rest in message["entries"]]}
+class Log(SyncObj):  # type: ignore[misc]
+    def __init__(self, me: int, members: list[int], network: Network) -> None:
+        conf = SyncObjConf(autoTick=False, dynamicMembershipChange="members" in WORDS)
+        conf.journalFile = f"{me}.journal" if "journal" in WORDS else None
+        conf.fullDumpFile, conf.serializer, conf.deserializer = f"{me}.dump", self.dump, self.load
+        conf.appendEntriesUseBatch = "eager" not in WORDS
+        if "whole" not in WORDS:
+            conf.appendEntriesBatchSizeBytes = min(2 * len(command_of(1)), 2000)
+        peers = [Node(peer) for peer in members if peer != me]
+        super().__init__(Node(me), peers, conf, transport=network)
+        self.records: list[int] = []
+        for peer in peers:
+            network.addNode(peer)
+
+    def __dir__(self) -> list[str]:
+        """Spares the constructor its slow search for replicated methods."""
+        return ["write", "write_v0"]
+
+    @replicated  # type: ignore[untyped-decorator]
+    def write(self, record: int, _payload: object) -> Json:
+        self.records.append(record)
+        return {"record": record, "offset": self.raftLastApplied}
+
+    def dump(self, path: str, data: Any) -> None:
+        entries = [(label_of(command), *rest) for command, *rest in data[:2]]
+        members = sorted(node.id for node in data[2])
+        FILES[path] = bytearray(json.dumps([self.records, entries, members]), "ascii")
+
+    def load(self, path: str) -> Any:
+        self.records, entries, members = json.loads(FILES[path])
+        return *((command_of(label), *rest) for label, *rest in entries), map(Node, members)
+
+    def private(self, name: str) -> Any:
+        return getattr(self, f"_SyncObj__{name}")
+
+
+def acknowledge(result: Json, error: int) -> None:
+    if error == FAIL_REASON.SUCCESS and result["record"]:
+        pipe.emit("ack", result)
 
 
 class Broker:
     def __init__(self, me: int, brokers: list[int]) -> None:
-        self.me, self.brokers = me, brokers
-        self.sent: list[Json] = []
-        self.acks: list[Json] = []
-        peers = [Node(peer) for peer in brokers if peer != me]
-        self.network = Transport(None, None, None)
-        self.network.send = self.send
+        self.me, self.members = me, brokers[:-1] if "members" in WORDS else brokers
+        self.journal, self.written_back = f"{me}.journal", b""
+        for path in [path for path in FILES if path.startswith(f"{me}.")]:
+            del FILES[path]
 
-        # Two writes fill a batch.
-        conf = SyncObjConf(autoTick=False, journalFile=str(me))
-        conf.appendEntriesBatchSizeBytes = 2 * len(command_of(1))
-        self.raft = Log(Node(me), peers, conf, transport=self.network)
-        for peer in peers:
-            self.network._onNodeConnected(peer)
+    def boot(self) -> None:
+        self.network = Network(self.me)
+        self.raft = Log(self.me, self.members, self.network)
+        self.committed = 0
+        self.matches: dict[object, int] = {}
 
-    def send(self, node: Any, message: Json) -> bool:
-        self.sent.append({"to": node.id, "body": with_entries(message, record_of)})
-        return True
+    def is_spare(self) -> bool:
+        return self.me not in self.members and self.raft.private("raftLog")[-1][1] == 1
 
-    def acknowledge(self, result: Json, error: int) -> None:
-        if error == FAIL_REASON.SUCCESS:
-            self.acks.append(result)
+    def may_change_members(self) -> bool:
+        changes = [at for command, at, _ in self.raft.private("raftLog")[:] if command[0] == 2]
+        return bool(self.raft._isLeader() and max(changes, default=0) <= self.raft.raftLastApplied)
 
-    def private(self, name: str) -> Any:
-        return getattr(self.raft, f"_SyncObj__{name}")
-
-    def take(self, given: Json) -> Json:
-        self.sent, self.acks = [], []
-        if given["kind"] == "message":
-            message = with_entries(given["body"], command_of)
-            self.network._onMessageReceived(Node(given["from"]), message)
-        elif given["kind"] == "produce":
-            self.raft.write(given["record"], callback=self.acknowledge)
-        elif given["kind"] == "timer":
-            due = "newAppendEntriesTime" if self.raft._isLeader() else "raftElectionDeadline"
-            setattr(self.raft, f"_SyncObj__{due}", -1)
+    def take(self, given: Json) -> None:
+        CLOCK.now = 1
+        match given.get("name", given["kind"]):
+            case "start":
+                self.boot()
+                self.written_back = bytes(FILES.get(self.journal, b""))
+            case "restart" if "journal" in WORDS:
+                self.boot()
+            case "power-loss":
+                FILES[self.journal] = bytearray(self.written_back)
+                self.boot()
+            case "write-back":
+                self.written_back = bytes(FILES[self.journal])
+            case "message" if self.raft.isNodeConnected(Node(given["from"])):
+                message = convert(given["body"], command_of, str.encode)
+                self.network._onMessageReceived(Node(given["from"]), message)
+            case "produce":
+                self.raft.write(given["record"], PAYLOAD, callback=acknowledge)
+            case "forward" if self.raft._getLeader() and not self.raft._isLeader():
+                self.raft.write(0, PAYLOAD, callback=acknowledge)
+            case "timeout" if not self.is_spare():
+                due = "newAppendEntriesTime" if self.raft._isLeader() else "raftElectionDeadline"
+                setattr(self.raft, f"_SyncObj__{due}", 0)
+            case "second":
+                self.raft.private("raftLog").onOneSecondTimer()
+            case "compact":
+                self.raft.forceLogCompaction()
+            case "transfer":
+                self.raft.transferLeadership(Node(given["peer"]))
+            case "add" if self.may_change_members():
+                self.raft.addNodeToCluster(Node(given["peer"]))
+            case "remove" if self.may_change_members():
+                self.raft.removeNodeFromCluster(Node(given["peer"]))
         self.raft.doTick()
 
-        return {
-            "send": self.sent,
-            "ack": self.acks,
-            "log": [record_of(command) for command, _, _ in self.private("raftLog")[:]],
-            "hw": self.raft.raftCommitIndex,
-            "leads": self.raft._getTerm() if self.raft._isLeader() else None,
-            "digest": self.digest(),
+        if "monotonic" in WORDS:
+            assert self.raft.raftCommitIndex >= self.committed, "the commit index has fallen"
+            self.committed = self.raft.raftCommitIndex
+            assert self.committed <= self.raft.private("raftLog")[-1][1], "the log is too short"
+        if "matches" in WORDS and self.raft._isLeader():
+            for node, index in self.raft.private("raftMatchIndex").items():
+                key = self.raft.raftCurrentTerm, node.id
+                assert index >= self.matches.get(key, 0), "a match index has fallen"
+                self.matches[key] = index
+
+    def show(self) -> Json:
+        raft, entries = self.raft, self.raft.private("raftLog")[:]
+        labels = [label_of(command) for command, _, _ in entries]
+        role = ("follower", "candidate", "leader")[raft.private("raftState")]
+        view = {
+            "log": [label if isinstance(label, int) else 0 for label in labels],
+            "epochs": [term for _, _, term in entries],
+            "log_start": entries[0][1] - 1,
+            "hw": min(max(raft.raftCommitIndex, raft.raftLastApplied), entries[-1][1]),
+            "applied": {"end": raft.raftLastApplied, "state": raft.records},
+            "leads": raft.raftCurrentTerm if raft._isLeader() else None,
+            "facts": {"term": raft.raftCurrentTerm, "role": role},
+            "digest": pipe.digest(labels, self.memory(role), self.disk()),
         }
+        if "members" in WORDS:
+            voters = {self.me, *(node.id for node in raft.otherNodes)}
+            view["voters"] = [] if self.is_spare() else sorted(voters)
+        if "power" in WORDS and FILES[self.journal] != self.written_back:
+            view["pending"] = ["write-back"]
+        return view
 
-    def digest(self) -> list[Any]:
-        names = ["raftState", "raftCurrentTerm", "votedForNodeId", "raftLastApplied"]
-        digest = [self.private(name) for name in names]
-        digest.append([term for _, _, term in self.private("raftLog")[:]])
-        digest.append({"raftCommitIndex": 1, **DISK.get(f"{self.me}.meta", {})})
-        waiting = self.private("commandsWaitingCommit")
-        digest.append([(index, term) for index in sorted(waiting) for term, _ in waiting[index]])
+    def memory(self, role: str) -> list[object]:
+        private = self.raft.private
+        names = ["votedForNodeId", "raftCommitIndex", "lastSerializedEntry", "recvTransmission"]
+        names += ["raftLeader", "commandsLocalCounter"] * bool(WORDS & {"forwards", "transfers"})
+        memory = [private(name) for name in names]
+        memory.append(list(private("commandsWaitingReply")))
+        memory.append([it[0] for it in private("commandsQueue")._FastQueue__queue])
+        waiting = private("commandsWaitingCommit")
+        memory.append([(index, term) for index in sorted(waiting) for term, _ in waiting[index]])
+        dump = private("serializer")
+        memory.append(dump._Serializer__pid and dump._Serializer__currentID)
+        memory += [private("forceLogCompaction"), not dump._Serializer__incomingTransmissionFile]
+        if role == "candidate":
+            memory.append(private("votesCount"))
+        for name in ("raftNextIndex", "raftMatchIndex") if role == "leader" else ():
+            memory.append(sorted((node.id, index) for node, index in private(name).items()))
+        return memory
 
-        if self.raft._isLeader():
-            for name in ("raftNextIndex", "raftMatchIndex"):
-                digest.append(sorted((node.id, at) for node, at in self.private(name).items()))
-        elif self.private("raftState") == syncobj._RAFT_STATE.CANDIDATE:
-            digest.append(self.private("votesCount"))
-        return digest
+    def disk(self) -> list[object]:
+        files = [FILES.get(f"{self.me}.{name}") for name in ("journal.meta", "dump", "dump.1.tmp")]
+        log = self.raft.private("raftLog")
+        is_saved = "crashes" in WORDS and vars(log).get("_FileJournal__metaSaved")
+        return [*files, is_saved, "power" in WORDS and self.written_back]
 
 
-class Log(SyncObj):  # type: ignore[misc]
-    @replicated  # type: ignore[untyped-decorator]
-    def write(self, record: int) -> Json:
-        return {"record": record, "offset": self.raftLastApplied}
+# Time stands still, so only a timer makes something due: a leader's next batch, or an election.
+syncobj.monotonicTime = lambda: CLOCK.now
+syncobj.createPoller = lambda _: SimpleNamespace(poll=lambda _: None)
+syncobj.PIPE_NOTIFIER_ENABLED = False
+paths = SimpleNamespace(exists=FILES.__contains__, isfile=FILES.__contains__)
+syncobj.os = journal.os = SimpleNamespace(path=paths)
+journal.open = serializer.open = pipe.File
+journal.mmap = SimpleNamespace(mmap=lambda file, _: file)
+journal.shutil, serializer.atomicReplace = SimpleNamespace(move=pipe.rename), pipe.rename
+logging.disable()
 
-
-# Time stands still, so only the timer makes something due: a leader's next batch, or an election.
-syncobj.monotonicTime = lambda: 0
-journal.ResizableFile, journal.MetaStorer = File, MetaFile
-live: dict[int, Broker] = {}
-
-greeting = {"protocol": 2, "keeps_state": True, "controller": False, "timers": ["timeout"]}
-print(json.dumps(greeting), flush=True)
-for line in sys.stdin:
-    question = json.loads(line)
-    me, given = question["id"], question["input"]
-    if given["kind"] == "start":
-        DISK.pop(str(me), None)
-        DISK.pop(f"{me}.meta", None)
-        live[me] = Broker(me, given["brokers"])
-    elif given["kind"] == "restart":
-        live[me] = Broker(me, live[me].brokers)
-    print(json.dumps(live[me].take(given)), flush=True)
+actions = {
+    "compact": ("snapshots", {"max": 2}),
+    "add": ("members", {"max": 2, "peer": True}),
+    "remove": ("members", {"max": 2, "peer": True}),
+    "transfer": ("transfers", {"max": 1, "peer": True}),
+    "forward": ("forwards", {"max": 2}),
+}
+greeting = {
+    "controller": False,
+    "timers": ["timeout", "second"] if "journal" in WORDS else ["timeout"],
+    "actions": {name: action for name, (word, action) in actions.items() if word in WORDS},
+    "writes": 6 if {"journal", "crashes"} <= WORDS else 0,
+    "work": ["write-back"] if "power" in WORDS else [],
+    "power_losses": "power" in WORDS,
+    "reordering": "reorder" in WORDS,
+}
+pipe.serve(Broker, greeting)

@@ -1,143 +1,299 @@
-//! Puts OmniPaxos behind the pipe of `conform search`. One timer stands for its rounds of
-//! heartbeats: any broker that does not lead can begin the next ballot.
+//! Puts OmniPaxos behind the pipe of `conform search`. Words on the command line turn features on,
+//! and `all` stands for the first seven:
+//!
+//! - `heartbeats`: the library elects. Otherwise, a timer makes any broker begin the next ballot.
+//! - `snapshots`: brokers exchange snapshots, and an operator takes some.
+//! - `members`: an operator removes members, and the others go on in a new configuration.
+//! - `batches`: entries are written in pairs, or at a tick.
+//! - `crashes`: a broker can die between two writes.
+//! - `forwards`: followers get writes too. These have no record.
+//! - `flexible`: two copies decide an entry, and all brokers but one elect.
+//! - `trims`: an operator trims the log, which is for applications without snapshots.
+//! - `silent`: nobody tells the library that a connection was broken.
+//! - `reorder`: messages overtake each other, and arrive twice.
+//! - `marks`: an entry is committed if a read marks it as decided.
+//! - `strict`: a broker dies if its decided index falls, or if it addresses a stranger.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
-use std::{cell::RefCell, collections::BTreeMap, error::Error, rc::Rc};
+use std::{cell::RefCell, collections::BTreeSet, rc::Rc, sync::LazyLock};
 
-use omnipaxos::{ballot_leader_election::Ballot, messages::*, storage::*, *};
+use omnipaxos::ballot_leader_election::Ballot;
+use omnipaxos::messages::Message;
+use omnipaxos::storage::{Entry, Snapshot, StopSign, Storage, StorageOp, StorageResult};
+use omnipaxos::util::{FlexibleQuorum, LogEntry};
+use omnipaxos::{ClusterConfig, OmniPaxos, ServerConfig};
 use omnipaxos_storage::memory_storage::MemoryStorage;
-use serde_json::{Value, from_value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
-#[cfg_attr(feature = "old", path = "old.rs")]
-mod version;
-use version::{End, Index};
+#[path = "../../pipe.rs"]
+mod pipe;
 
-type Fallible<T> = Result<T, Box<dyn Error>>;
-const TICKS_TO_RESEND: u64 = 200;
+fn on(word: &str) -> bool {
+    static WORDS: LazyLock<BTreeSet<String>> = LazyLock::new(|| std::env::args().collect());
+    let all = ["heartbeats", "snapshots", "members", "batches", "crashes", "forwards", "flexible"];
+    WORDS.contains(word) || WORDS.contains("all") && all.contains(&word)
+}
 
-#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Record(u8);
 
 impl Entry for Record {
-    type Snapshot = NoSnapshot;
+    type Snapshot = Records;
 }
 
-/// The library's own storage, shared so that it outlives a restart.
+/// A set, so that it does no harm to merge an entry twice, as with the manual's map.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Records(BTreeSet<u8>);
+
+impl Snapshot<Record> for Records {
+    fn create(entries: &[Record]) -> Self {
+        Self(entries.iter().map(|record| record.0).collect())
+    }
+
+    fn merge(&mut self, delta: Self) {
+        self.0.extend(delta.0);
+    }
+
+    fn use_snapshots() -> bool {
+        on("snapshots")
+    }
+}
+
+/// The library's own storage, shared so that it outlives a restart. Each write is durable.
 #[derive(Clone, Default)]
 struct Disk(Rc<RefCell<MemoryStorage<Record>>>);
 
 macro_rules! forward {
-    ($this:ty: $($name:ident($($arg:ident: $type:ty),*) -> $out:ty),*) => {$(
-        fn $name(self: $this, $($arg: $type),*) -> Fallible<$out> {
+    ($this:ty, $first:expr; $($name:ident($($arg:ident: $type:ty),*) -> $out:ty;)*) => {$(
+        fn $name(self: $this, $($arg: $type),*) -> StorageResult<$out> {
+            $first;
             self.0.borrow_mut().$name($($arg),*)
         }
     )*};
 }
 
 impl Storage<Record> for Disk {
-    forward! { &Self: get_decided_idx() -> Index, get_accepted_round() -> Option<Ballot>,
-        get_entries(from: Index, to: Index) -> Vec<Record>, get_suffix(from: Index) -> Vec<Record>,
-        get_log_len() -> Index, get_promise() -> Option<Ballot>, get_compacted_idx() -> Index,
-        get_stopsign() -> Option<StopSign>, get_snapshot() -> Option<NoSnapshot>
+    forward! { &Self, {};
+        get_promise() -> Option<Ballot>;
+        get_accepted_round() -> Option<Ballot>;
+        get_decided_idx() -> usize;
+        get_compacted_idx() -> usize;
+        get_log_len() -> usize;
+        get_entries(from: usize, to: usize) -> Vec<Record>;
+        get_suffix(from: usize) -> Vec<Record>;
+        get_stopsign() -> Option<StopSign>;
+        get_snapshot() -> Option<Records>;
     }
-    forward! { &mut Self: append_entry(one: Record) -> End, append_entries(all: Vec<Record>) -> End,
-        append_on_prefix(at: Index, all: Vec<Record>) -> End, set_promise(ballot: Ballot) -> (),
-        set_decided_idx(at: Index) -> (), set_accepted_round(ballot: Ballot) -> (),
-        set_stopsign(sign: Option<StopSign>) -> (), set_compacted_idx(at: Index) -> (),
-        trim(at: Index) -> (), set_snapshot(snapshot: Option<NoSnapshot>) -> ()
+    forward! { &mut Self, pipe::write();
+        write_atomically(all: Vec<StorageOp<Record>>) -> ();
+        append_entry(one: Record) -> ();
+        append_entries(all: Vec<Record>) -> ();
+        append_on_prefix(at: usize, all: Vec<Record>) -> ();
+        set_promise(ballot: Ballot) -> ();
+        set_accepted_round(ballot: Ballot) -> ();
+        set_decided_idx(at: usize) -> ();
+        set_compacted_idx(at: usize) -> ();
+        set_stopsign(sign: Option<StopSign>) -> ();
+        set_snapshot(snapshot: Option<Records>) -> ();
+        trim(at: usize) -> ();
     }
-    #[cfg(not(feature = "old"))]
-    forward! { &mut Self: write_atomically(all: Vec<StorageOp<Record>>) -> () }
+}
+
+fn cluster(configuration_id: u32, nodes: Vec<u64>) -> ClusterConfig {
+    let read_quorum_size = nodes.len().max(3) - 1;
+    let quorum = FlexibleQuorum { read_quorum_size, write_quorum_size: 2 };
+    ClusterConfig { configuration_id, nodes, flexible_quorum: on("flexible").then_some(quorum) }
+}
+
+/// A broker's part in one configuration. It goes on after its stop sign, for those that lag.
+struct Instance {
+    cluster: ClusterConfig,
+    /// How many entries the earlier configurations have.
+    base: usize,
+    disk: Disk,
+    paxos: OmniPaxos<Record, Disk>,
+    /// The promise from before the restart, in which it cannot lead again.
+    recovered: Option<Ballot>,
+    decided: usize,
+}
+
+impl Instance {
+    fn open(pid: u64, cluster: ClusterConfig, base: usize, disk: Disk) -> Self {
+        let server = ServerConfig {
+            pid,
+            election_tick_timeout: if on("heartbeats") { 1 } else { u64::MAX },
+            resend_message_tick_timeout: 1,
+            flush_batch_tick_timeout: 1,
+            batch_size: if on("batches") { 2 } else { 1 },
+            buffer_size: 16,
+            ..ServerConfig::default()
+        };
+        let recovered = disk.get_promise().unwrap();
+        let paxos = cluster.clone().build_for_server(server, disk.clone()).unwrap();
+        Self { decided: paxos.get_decided_idx(), cluster, base, disk, paxos, recovered }
+    }
+
+    fn promise(&self) -> Ballot {
+        self.disk.get_promise().unwrap().unwrap_or_default()
+    }
+
+    /// Its epoch, once it has adopted a log in its own ballot.
+    fn leads(&self, me: u64) -> Option<u64> {
+        let ballot = self.disk.get_accepted_round().unwrap()?;
+        let earlier = u64::from(self.cluster.configuration_id - 1) * 1_000_000;
+        let is_own = ballot.pid == me && ballot == self.promise() && Some(ballot) != self.recovered;
+        is_own.then_some(earlier + u64::from(ballot.n) * 10 + me)
+    }
+
+    fn send_and_acknowledge(&mut self, me: u64) {
+        let mut messages = Vec::new();
+        self.paxos.take_outgoing_messages(&mut messages);
+        for message in messages {
+            let (to, id) = (message.get_receiver(), self.cluster.configuration_id);
+            if !self.cluster.nodes.contains(&to) {
+                assert!(!on("strict"), "{to} is no member, but gets {message:?}");
+            } else if on("heartbeats") || !matches!(message, Message::BLE(_)) {
+                pipe::emit("send", json!({"to": to, "body": [id, message]}));
+            }
+        }
+
+        let decided = self.paxos.get_decided_idx();
+        assert!(decided >= self.decided || !on("strict"), "the decided index has fallen");
+        for at in (self.decided..decided).filter(|_| self.leads(me).is_some()) {
+            if let Some(LogEntry::Decided(Record(record @ 1..))) = self.paxos.read(at) {
+                pipe::emit("ack", json!({"record": record, "offset": self.base + at}));
+            }
+        }
+        self.decided = decided;
+    }
 }
 
 struct Broker {
-    paxos: OmniPaxos<Record, Disk>,
-    disk: Disk,
-    nodes: Vec<u64>,
-    /// The library hides its memory, but starts afresh with each promise. This is all since then.
-    history: DefaultHasher,
-    /// Whether it has begun a ballot since it started.
-    has_stood: bool,
+    me: u64,
+    instances: Vec<Instance>,
+    /// The library hides its memory, so this is a digest of the inputs that have shaped it.
+    history: u64,
 }
 
 impl Broker {
-    fn new(pid: u64, nodes: Vec<u64>, disk: Disk) -> Fallible<Self> {
-        let mut config = OmniPaxosConfig::default();
-        config.cluster_config.configuration_id = 1;
-        config.cluster_config.nodes.clone_from(&nodes);
-        config.server_config.pid = pid;
-        config.server_config.buffer_size = 16;
-        config.server_config.election_tick_timeout = version::TICKS_TO_ELECT;
-        config.server_config.resend_message_tick_timeout = TICKS_TO_RESEND;
-        let paxos = config.build(disk.clone())?;
-        Ok(Self { paxos, disk, nodes, history: DefaultHasher::new(), has_stood: false })
-    }
-
-    /// The ballot in which it leads, once it has adopted a log.
-    fn own_ballot(&self, me: u64) -> Fallible<Option<Ballot>> {
-        let (promise, accepted) = (self.disk.get_promise()?, self.disk.get_accepted_round()?);
-        Ok(promise.filter(|it| it.pid == me && promise == accepted && self.has_stood))
-    }
-
-    fn take(&mut self, me: u64, input: &Value) -> Fallible<Value> {
-        let (before, decided) = (self.disk.get_promise()?, self.paxos.get_decided_idx());
-        match input["name"].as_str().or(input["kind"].as_str()).unwrap_or_default() {
-            "message" => {
-                let (from, msg) = from_value(json!([input["from"], input["body"]]))?;
-                let message = sequence_paxos::PaxosMessage { from, to: me, msg };
-                self.paxos.handle_incoming(Message::SequencePaxos(message));
-            }
-            "produce" => self.paxos.append(from_value(input["record"].clone())?).expect("no stop"),
-            "disconnected" => self.paxos.reconnected(from_value(input["peer"].clone())?),
-            "restart" => *self = Self::new(me, self.nodes.clone(), self.disk.clone())?,
-            "resend" => (0..TICKS_TO_RESEND).for_each(|_| self.paxos.tick()),
-            "election" if self.own_ballot(me)?.is_none() => {
-                let ballot = Ballot::with(1, before.unwrap_or_default().n + 1, 0, me);
-                version::elect(&mut self.paxos, ballot);
-                self.has_stood = true;
-            }
-            _ => {}
-        }
-
-        let (promise, accepted) = (self.disk.get_promise()?, self.disk.get_accepted_round()?);
-        let own = self.own_ballot(me)?;
-        let leads = own.map(|ballot| u64::from(ballot.n - 1) * self.nodes.len() as u64 + me);
-        let (log, hw) = (self.disk.get_suffix(0)?, self.paxos.get_decided_idx());
-        let new = (0..).zip(&log).filter(|(at, _)| own.is_some() && (decided..hw).contains(at));
-        let ack: Value = new.map(|(at, record)| json!({"record": record, "offset": at})).collect();
-        let mut send = Vec::new();
-        for message in version::outgoing(&mut self.paxos) {
-            if let Message::SequencePaxos(it) = message {
-                send.extend((it.to != 0).then(|| json!({"to": it.to, "body": it.msg})));
-            }
-        }
-
-        let mut response = json!({"send": send, "ack": ack, "log": log, "hw": hw, "leads": leads});
-        if promise != before {
-            self.history = DefaultHasher::new();
-        }
-        if input["kind"] != "timer" || promise != before {
-            (input, &response).hash(&mut self.history);
-        }
-        response["digest"] = json!([promise, accepted, self.history.finish()]);
-        Ok(response)
+    fn stored(&self) -> String {
+        let Instance { disk, paxos, .. } = self.instances.last().unwrap();
+        let ballots = (disk.get_promise(), disk.get_accepted_round());
+        format!("{:?}", (ballots, disk.get_decided_idx(), paxos.read_entries(..)))
     }
 }
 
-fn main() -> Fallible<()> {
-    let timers = ["election", "resend"];
-    let hello = json!({"protocol": 2, "keeps_state": true, "controller": false, "timers": timers});
-    println!("{hello}");
-
-    let mut live = BTreeMap::new();
-    for line in std::io::stdin().lines() {
-        let question: Value = serde_json::from_str(&line?)?;
-        let (me, input) = (from_value(question["id"].clone())?, &question["input"]);
-        if input["kind"] == "start" {
-            let nodes = from_value(input["brokers"].clone())?;
-            live.insert(me, Broker::new(me, nodes, Disk::default())?);
-        }
-        println!("{}", live.get_mut(&me).ok_or("no start")?.take(me, input)?);
+impl pipe::Broker for Broker {
+    fn new(me: u64, brokers: &[u64]) -> Self {
+        let first = Instance::open(me, cluster(1, brokers.to_vec()), 0, Disk::default());
+        Self { me, instances: vec![first], history: 0 }
     }
-    Ok(())
+
+    fn take(&mut self, input: &Value) {
+        let (me, peer) = (self.me, input["peer"].as_u64().unwrap_or_default());
+        let name = input["name"].as_str().or(input["kind"].as_str()).unwrap();
+        let before = (input["kind"] == "timer").then(|| self.stored());
+        let (promise, newest) = (self.instances[0].promise(), self.instances.len() - 1);
+
+        for (at, it) in self.instances.iter_mut().enumerate() {
+            match name {
+                "restart" => *it = Instance::open(me, it.cluster.clone(), it.base, it.disk.clone()),
+                "message" if input["body"][0] == it.cluster.configuration_id => {
+                    it.paxos.handle_incoming(Message::deserialize(&input["body"][1]).unwrap());
+                }
+                "disconnected" if it.cluster.nodes.contains(&peer) && !on("silent") => {
+                    it.paxos.reconnected(peer);
+                }
+                "tick" => it.paxos.tick(),
+                "election" if it.leads(me).is_none() => it.paxos.try_become_leader(),
+                _ if at < newest => {}
+                // The library may refuse each of these.
+                "produce" => _ = it.paxos.append(Record::deserialize(&input["record"]).unwrap()),
+                "forward" if it.leads(me).is_none() => _ = it.paxos.append(Record(0)),
+                "snapshot" => _ = it.paxos.snapshot(None, true),
+                "trim" => _ = it.paxos.trim(None),
+                "remove" => {
+                    let nodes = it.cluster.nodes.iter().copied().filter(|&id| id != peer).collect();
+                    _ = it.paxos.reconfigure(cluster(it.cluster.configuration_id + 1, nodes), None);
+                }
+                _ => {}
+            }
+            it.send_and_acknowledge(me);
+        }
+
+        let last = &self.instances[newest];
+        if let Some(StopSign { next_config, .. }) = last.paxos.is_reconfigured()
+            && next_config.nodes.contains(&me)
+        {
+            let mut next =
+                Instance::open(me, next_config, last.base + last.decided, Disk::default());
+            next.send_and_acknowledge(me);
+            self.instances.push(next);
+        }
+
+        // A new promise wipes the memory, but for heartbeats and waiting proposals.
+        let remembers = on("heartbeats") || on("forwards") || on("members");
+        if !remembers && (name == "restart" || promise != self.instances[0].promise()) {
+            self.history = pipe::digest((self.stored(), input));
+        } else if on("heartbeats") || before.is_none_or(|before| before != self.stored()) {
+            self.history = pipe::digest((self.history, input));
+        }
+    }
+
+    fn show(&self) -> Value {
+        let (mut start, mut log, mut state, mut hw) = (0, Vec::new(), BTreeSet::new(), 0);
+        for it in &self.instances {
+            let mut marked = 0;
+            for entry in it.paxos.read_entries(..).unwrap_or_default() {
+                marked += usize::from(!matches!(entry, LogEntry::Undecided(_)));
+                match entry {
+                    LogEntry::Decided(record) | LogEntry::Undecided(record) => log.push(record.0),
+                    LogEntry::StopSign(..) => log.push(0),
+                    LogEntry::Trimmed(end) => (start, log) = (it.base + end, Vec::new()),
+                    LogEntry::Snapshotted(compacted) => {
+                        state.extend(log.drain(..).chain(compacted.snapshot.0));
+                        start = it.base + compacted.trimmed_idx;
+                    }
+                }
+            }
+            hw = it.base + if on("marks") { it.decided.max(marked) } else { it.decided };
+        }
+        assert!(hw <= start + log.len(), "a decided entry cannot be read");
+        state.extend(&log[..hw.saturating_sub(start)]);
+
+        let it = self.instances.last().unwrap();
+        let next = it.paxos.is_reconfigured().map(|sign| sign.next_config);
+        let mut view = json!({
+            "log_start": start, "log": log, "hw": hw,
+            "leads": it.leads(self.me).filter(|_| next.is_none()),
+            "facts": {"ballot": it.promise().n, "follows": it.promise().pid},
+            "digest": self.history,
+        });
+        if on("snapshots") {
+            view["applied"] = json!({"end": hw.max(start), "state": state});
+        }
+        if on("members") {
+            view["voters"] = json!(next.as_ref().unwrap_or(&it.cluster).nodes);
+        }
+        view
+    }
+}
+
+fn main() {
+    let timers = if on("heartbeats") { vec!["tick"] } else { vec!["election", "tick"] };
+    let mut greeting = json!({
+        "controller": false, "timers": timers, "writes": if on("crashes") { 6 } else { 0 },
+        "reordering": on("reorder"), "duplicates": on("reorder"),
+    });
+    let actions = [("snapshots", "snapshot"), ("trims", "trim"), ("forwards", "forward")];
+    for (_, action) in actions.into_iter().filter(|(word, _)| on(word)) {
+        greeting["actions"][action] = json!({"max": 2});
+    }
+    if on("members") {
+        greeting["actions"]["remove"] = json!({"max": 2, "peer": true});
+    }
+    if on("flexible") {
+        greeting["tolerates"] = json!(1);
+    }
+    pipe::serve::<Broker>(greeting);
 }

@@ -123,7 +123,7 @@ impl Broker {
             let rest = self.disk.log.entries().since(last).unwrap_or(LogEntries::new(last));
             (self.disk.log, self.disk.snapshot) = (Log::new(config, rest), state);
             (self.disk.term, self.disk.vote) = (self.node.current_term(), self.node.voted_for());
-            self.hw = self.hw.max(last.index.get());
+            self.hw = self.hw.clamp(last.index.get(), self.node.log().last_position().index.get());
         }
     }
 
@@ -145,11 +145,11 @@ impl Broker {
                 pipe::write();
             }
             match action {
-                // As in the library's own tests, a follower waits as long as the slowest candidate.
+                // As in the library's own tests, only a candidate's timeout is random, and shorter.
                 SetElectionTimeout => match self.node.role() {
                     _ if !on("clock") => {}
                     Role::Leader => pipe::set("election", json!(5)),
-                    Role::Candidate => pipe::set("election", json!([10, 20])),
+                    Role::Candidate => pipe::set("election", json!([10, 19])),
                     Role::Follower => pipe::set("election", json!(20)),
                 },
                 SaveCurrentTerm => self.disk.term = self.node.current_term(),

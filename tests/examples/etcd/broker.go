@@ -17,10 +17,11 @@ func on(feature string) bool { return Has(feature) || Has("all") }
 
 func main() {
 	Ignored = append(Ignored, "logger", "callStats")
+	Capped["electionElapsed"] = 3 // A broker that cannot vote counts on past its timeout.
 	actions := Object{}
 	for name, feature := range map[string]string{
 		"compact": "snapshots", "transfer": "transfers",
-		"add": "members", "remove": "members", "learner": "learners", "replace": "joint",
+		"add": "grow", "remove": "shrink", "learner": "learners", "replace": "joint",
 	} {
 		if on(feature) {
 			actions[name] = Object{"max": 3, "peer": name != "compact"}
@@ -30,8 +31,10 @@ func main() {
 		"controller": false, "timers": []string{"tick"}, "clock": Has("lease"), "actions": actions,
 		"reads": on("reads"), "reordering": on("reorder"), "duplicates": on("duplicates"),
 	}
-	if on("async") || Has("slow") {
+	if on("async") {
 		wishes["work"] = []string{"append", "apply"}
+	} else if Has("slow") {
+		wishes["work"] = []string{"apply"}
 	}
 	if on("crashes") {
 		wishes["power_losses"], wishes["writes"] = true, 3
@@ -39,9 +42,8 @@ func main() {
 	Serve(wishes, newBroker)
 }
 
-// message shows its type by name in a trace.
 type message struct {
-	Name string `json:"type"`
+	Name string `json:"type"` // A trace shows this name instead of the number.
 	*pb.Message
 }
 
@@ -69,7 +71,7 @@ type broker struct {
 	synced           *pb.HardState // The hard state that survives a power loss.
 	node             *raft.RawNode
 	status           raft.BasicStatus // The status at the last Ready.
-	held             *raft.Ready      // A Ready whose entries are still to be applied.
+	held             *raft.Ready      // A Ready that is saved and sent, but not yet applied.
 	appends, applies []*pb.Message    // The queues of the asynchronous storage threads.
 	producers        []byte           // The records whose producer waits here.
 	reads            []raft.ReadState // The reads that wait for the state machine.
@@ -79,7 +81,7 @@ type broker struct {
 func newBroker(id uint64, voters []uint64) Broker[message] {
 	if Has("alone") {
 		voters = voters[:1]
-	} else if on("members") {
+	} else if on("grow") {
 		voters = voters[:min(3, len(voters))]
 	}
 	disk, one := raft.NewMemoryStorage(), new(uint64(1))
@@ -144,6 +146,10 @@ func (b *broker) boot() {
 
 func (b *broker) act(name string, peer uint64) {
 	voters, votes := b.members.Voters, slices.Contains(b.members.Voters, peer)
+	change := func(words ...any) {
+		changes := must(pb.ConfChangesFromString(fmt.Sprint(words...)))
+		_ = b.node.ProposeConfChange(&pb.ConfChangeV2{Changes: changes})
+	}
 	switch hard, _, _ := b.disk.InitialState(); {
 	case name == "compact" && must(b.disk.FirstIndex()) <= b.index && b.index <= hard.GetCommit():
 		must(b.disk.CreateSnapshot(b.index, b.members, []byte(b.history)))
@@ -154,18 +160,14 @@ func (b *broker) act(name string, peer uint64) {
 	case name == "transfer":
 		b.node.TransferLeader(peer)
 	case name == "add" && !votes:
-		b.change(fmt.Sprint("v", peer))
+		change("v", peer)
 	case name == "learner" && (!votes || len(voters) > 1):
-		b.change(fmt.Sprint("l", peer))
+		change("l", peer)
 	case name == "remove" && votes && len(voters) > 1:
-		b.change(fmt.Sprint("r", peer))
+		change("r", peer)
 	case name == "replace" && !votes:
-		b.change(fmt.Sprint("v", peer, " r", voters[0]))
+		change("v", peer, " r", voters[0])
 	}
-}
-
-func (b *broker) change(text string) {
-	_ = b.node.ProposeConfChange(&pb.ConfChangeV2{Changes: must(pb.ConfChangesFromString(text))})
 }
 
 func (b *broker) handle(rd raft.Ready) {
@@ -179,7 +181,7 @@ func (b *broker) handle(rd raft.Ready) {
 	}
 	b.save(rd.Snapshot, rd.Entries, rd.HardState, rd.MustSync)
 	b.route(rd.Messages)
-	if b.held = &rd; !Has("slow") || len(rd.CommittedEntries) == 0 {
+	if b.held = &rd; !Has("slow") {
 		b.work("apply")
 	}
 }
@@ -205,12 +207,12 @@ func (b *broker) work(name string) {
 // save writes entries before the hard state, but a snapshot at once with both.
 func (b *broker) save(snapshot *pb.Snapshot, entries []*pb.Entry, hard *pb.HardState, sync bool) {
 	hasSnapshot := !raft.IsEmptySnap(snapshot)
-	if hasSnapshot || len(entries) > 0 {
-		Write()
-	}
 	if hasSnapshot {
+		Write()
 		check(b.disk.ApplySnapshot(snapshot))
 		b.machine = restore(snapshot)
+	} else if len(entries) > 0 {
+		Write()
 	}
 	check(b.disk.Append(entries))
 	if !raft.IsEmptyHardState(hard) {
@@ -266,8 +268,7 @@ func (b *broker) Show() View {
 	view := View{
 		HW: b.status.GetCommit() - 1, Applied: Object{"end": b.index - 1, "state": b.history},
 		Voters: b.members.Voters, Outgoing: b.members.VotersOutgoing, Learners: b.members.Learners,
-		Facts:  Object{"term": b.status.GetTerm(), "role": b.status.RaftState.String()},
-		Epochs: []uint64{},
+		Facts: Object{"term": b.status.GetTerm(), "role": b.status.RaftState.String()},
 	}
 	for _, job := range b.appends {
 		if view.Pending = []string{"append"}; !raft.IsEmptySnap(job.Snapshot) {
@@ -277,7 +278,7 @@ func (b *broker) Show() View {
 			entries = slices.Concat(entries[:job.Entries[0].GetIndex()-first], job.Entries)
 		}
 	}
-	view.LogStart = first - 2
+	view.LogStart, view.Epochs = first-2, []uint64{}
 	for _, entry := range entries {
 		view.Log = append(view.Log, int(recordOf(entry)))
 		view.Epochs = append(view.Epochs, entry.GetTerm())

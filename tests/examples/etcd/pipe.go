@@ -8,7 +8,6 @@ import (
 	"cmp"
 	"crypto/rand"
 	"encoding/json/v2"
-	"errors"
 	"maps"
 	"math"
 	"os"
@@ -74,13 +73,13 @@ type effects struct {
 	Set     Object   `json:"set,omitempty"`
 	Propose Object   `json:"propose,omitzero"`
 	Writes  int      `json:"writes,omitzero"`
-	crash   *int
+
+	crash      *int
+	hasCrashed bool
 }
 
 // The step is global, so that a disk or a network can reach it.
 var step effects
-
-var errCrash = errors.New("the broker dies inside this step")
 
 // Send sends a message to a broker.
 func Send(to uint64, body any) { step.Send = append(step.Send, letter{to, body}) }
@@ -109,7 +108,8 @@ func Set(timer string, duration any) {
 // Write comes before each write to the disk. It does not return if the broker dies here.
 func Write() {
 	if step.crash != nil && *step.crash == step.Writes {
-		panic(errCrash)
+		step.hasCrashed = true
+		panic("the broker dies inside this step")
 	}
 	step.Writes++
 }
@@ -154,7 +154,8 @@ func Serve[Body any](wishes Object, create func(id uint64, brokers []uint64) Bro
 			live[question.ID] = create(question.ID, question.Input.Brokers)
 		}
 
-		hasCrashed := crashes(func() { live[question.ID].Take(question.Input) })
+		broker := live[question.ID]
+		take(broker, question.Input)
 		if question.Skip {
 			continue
 		}
@@ -163,8 +164,8 @@ func Serve[Body any](wishes Object, create func(id uint64, brokers []uint64) Bro
 			View
 			Digest uint64 `json:"digest"`
 		}
-		if !hasCrashed {
-			response.View, response.Digest = live[question.ID].Show(), Digest(live[question.ID])
+		if !step.hasCrashed {
+			response.View, response.Digest = broker.Show(), Digest(broker)
 		}
 		// A library that ranges over a map of its peers sends to them in a random order.
 		slices.SortStableFunc(step.Send, func(a, b letter) int { return cmp.Compare(a.To, b.To) })
@@ -173,15 +174,13 @@ func Serve[Body any](wishes Object, create func(id uint64, brokers []uint64) Bro
 	}
 }
 
-func crashes(take func()) (hasCrashed bool) {
+func take[Body any](broker Broker[Body], input Input[Body]) {
 	defer func() {
-		cause := recover()
-		if hasCrashed = cause == errCrash; cause != nil && !hasCrashed {
-			panic(cause)
+		if step.hasCrashed {
+			_ = recover()
 		}
 	}()
-	take()
-	return false
+	broker.Take(input)
 }
 
 func respond(response any) {
@@ -192,7 +191,16 @@ func respond(response any) {
 // and statistics before the first call. These are locks, and the caches of protobuf.
 var Ignored = []string{"Mutex", "RWMutex", "MessageState", "sizeCache"}
 
-var hashedFields = map[reflect.Type][]int{}
+// Capped has the names of fields that count without end, such as ticks, each with the value from
+// which all are alike.
+var Capped = map[string]int64{}
+
+type hashedField struct {
+	index int
+	cap   int64
+}
+
+var hashedFields = map[reflect.Type][]hashedField{}
 
 // Digest hashes all that a value refers to, with its private fields. It cannot look into functions
 // or channels.
@@ -214,7 +222,11 @@ func hash(sum uint64, value reflect.Value, path []reflect.Value) uint64 {
 		return hash(sum, value.Elem(), path)
 	case reflect.Struct:
 		for _, field := range fieldsOf(value.Type()) {
-			sum = hash(sum, value.Field(field), path)
+			if part := value.Field(field.index); field.cap > 0 {
+				sum = mix(sum, uint64(min(part.Convert(reflect.TypeFor[int64]()).Int(), field.cap)))
+			} else {
+				sum = hash(sum, part, path)
+			}
 		}
 	case reflect.Slice, reflect.Array, reflect.String:
 		for index := range value.Len() {
@@ -241,13 +253,13 @@ func hash(sum uint64, value reflect.Value, path []reflect.Value) uint64 {
 	return mix(sum, uint64(value.Kind()))
 }
 
-func fieldsOf(structure reflect.Type) []int {
+func fieldsOf(structure reflect.Type) []hashedField {
 	fields, isKnown := hashedFields[structure]
 	if !isKnown {
 		for field := range structure.Fields() {
 			isIgnored := slices.Contains(Ignored, field.Name)
 			if !isIgnored && !slices.Contains(Ignored, field.Type.Name()) {
-				fields = append(fields, field.Index[0])
+				fields = append(fields, hashedField{field.Index[0], Capped[field.Name]})
 			}
 		}
 		hashedFields[structure] = fields

@@ -7,7 +7,8 @@ s/ "replace": "joint",//
 s/raft\.BasicStatus/raft.Status/
 s/b\.node\.BasicStatus()/*b.node.Status()/
 s/NewRawNode(&config)/NewRawNode(\&config, nil)/
-s/pb\.ConfChangeV2{Changes: .*}/parseChange(text)/
+s/must(pb\.ConfChangesFromString(\(.*\)))$/parseChange(\1)/
+s/pb\.ConfChangeV2{Changes: changes}/changes/
 s/ConfChangeV2/ConfChange/g
 s/\*b\.node\.ApplyConfChange(\*change)/b.applyChange(*change)/
 s/pb\.ConfChangesToString(change\.Changes)/string(change.Context)/

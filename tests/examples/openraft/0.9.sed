@@ -14,13 +14,13 @@ type Result<T> = std::result::Result<T, StorageError<u64>>;
 s/EntryOf<C>/openraft::Entry<C>/
 s/SnapshotOf<C, Vec<Entry>>/openraft::Snapshot<C>/
 s/(SnapshotMeta|StoredMembership)Of<C>/\1<u64, ()>/
-s/(Vote|LogId|LeaderId)Of<C>/\1<u64>/
+s/(Vote|LogId|LeaderId)Of(::)?<C>/\1\2<u64>/
 s/(VoteRequest|VoteResponse|SnapshotResponse)<C>/\1<u64>/g
 s/RPCError<C>/RPCError<u64, (), RaftError<u64>>/
 s/StreamingError<C>/StreamingError<C, Fatal<u64>>/
 s/Unreachable<C>/Unreachable/
 s/Raft<C, Store>/Raft<C>/
-/^type Transfer/d
+/^type (Applicable|Transfer)/d
 /type SnapshotData/d
 
 # The log. A leader stays in office after a restart, so it must not forget what it has committed.

@@ -42,11 +42,6 @@ pub struct Process {
 
 impl Process {
     pub fn new(seed: u64) -> Self {
-        // Tokio would catch the panic of a task, and the search would not learn of it.
-        set_hook(Box::new(|panic| {
-            eprintln!("{panic}");
-            std::process::exit(101);
-        }));
         let seed = RngSeed::from_bytes(&seed.to_le_bytes());
         let mut builder = Builder::new_current_thread();
         let runtime = builder.enable_time().start_paused(true).rng_seed(seed).build().unwrap();
@@ -62,7 +57,6 @@ impl Process {
 
     /// Starts the library. Until that is done, no work is slow and no write crashes.
     pub fn start<T>(&mut self, startup: impl Future<Output = T>) -> T {
-        self.waiting.is_up = false;
         let started = self.run(startup, SETTLE);
         self.waiting.is_up = true;
         started
@@ -119,6 +113,13 @@ pub fn has(feature: &str) -> bool {
 /// Greets with the features of the command line, and answers until the pipe closes. Each action
 /// comes with the feature that turns it on, and with whether it names a peer.
 pub fn serve<B: pipe::Broker>(work: &[&str], actions: &[(&str, &str, bool)]) {
+    // Tokio catches the panic of a task. The search should learn of it, unless told otherwise.
+    set_hook(Box::new(|panic| {
+        if !pipe::has("catch-panics") {
+            eprintln!("{}", panic.to_string().replace('\n', " "));
+            std::process::exit(101);
+        }
+    }));
     let actions: BTreeMap<_, _> = (actions.iter().filter(|(feature, ..)| has(feature)))
         .map(|(_, name, peer)| (name, json!({"max": 2, "peer": peer})))
         .collect();

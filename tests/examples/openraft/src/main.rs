@@ -1,16 +1,19 @@
-//! openraft behind the pipe of `conform search`. Its features are `reads`, `snapshots`, `members`,
-//! `transfers`, `pre-vote`, `durable` (a state machine on disk), `slow`, `crashes` and `reorder`.
+//! openraft behind the pipe of `conform search`. Its features are `reads`, `snapshots`, `policy`
+//! (automatic snapshots), `members`, `transfers`, `pre-vote`, `durable` (a state machine on disk),
+//! `slow`, `crashes` and `reorder`.
 
 mod host;
 #[path = "../../pipe.rs"]
 mod pipe;
 
-use std::{collections::BTreeSet, io::Result, ops::RangeBounds, sync::Arc};
+use std::{collections::BTreeMap, io::Result, ops::RangeBounds, sync::Arc};
 
 use futures_util::{Stream, TryFutureExt, TryStreamExt};
 use host::{Process, TICK, has, reply};
 use openraft::type_config::alias::*;
-use openraft::{ChangeMembers::*, errors::*, network::*, raft::*, storage::*, *};
+use openraft::{
+    ChangeMembers::*, EntryPayload::Normal, errors::*, network::*, raft::*, storage::*, *,
+};
 use openraft_rt::{WatchReceiver, deterministic_rng::DeterministicRng};
 use serde_json::{Value, json};
 
@@ -19,6 +22,7 @@ type Entry = EntryOf<C>;
 type Snapshot = SnapshotOf<C, Vec<Entry>>;
 type Store = Arc<parking_lot::Mutex<State>>;
 type Reply<T, E = RPCError<C>> = std::result::Result<T, E>;
+type Applicable = Result<EntryResponder<C>>;
 type Append = AppendEntriesRequest<C>;
 type Transfer = TransferLeaderRequest<C>;
 type Transferred = TransferLeaderResponse<C>;
@@ -78,11 +82,10 @@ impl RaftLogStorage<C> for Store {
     async fn save_vote(&mut self, vote: &VoteOf<C>) -> Result<()> {
         Ok(write(self.clone(), |log| log.vote = Some(*vote)).await?)
     }
-    async fn append<I: IntoIterator<Item = Entry>>(
-        &mut self,
-        new: I,
-        done: IOFlushed<C>,
-    ) -> Result<()> {
+    async fn append<I>(&mut self, new: I, done: IOFlushed<C>) -> Result<()>
+    where
+        I: IntoIterator<Item = Entry>,
+    {
         let flush = write(self.clone(), |log| log.entries.extend(new));
         tokio::spawn(flush.map_ok(|()| done.io_completed(Ok(()))));
         Ok(())
@@ -104,10 +107,7 @@ impl RaftStateMachine<C> for Store {
         let meta = snapshot(self.lock().applied.clone()).meta;
         Ok((meta.last_log_id, meta.last_membership))
     }
-    async fn apply<S: Stream<Item = Result<EntryResponder<C>>> + Unpin>(
-        &mut self,
-        mut new: S,
-    ) -> Result<()> {
+    async fn apply<S: Stream<Item = Applicable> + Unpin>(&mut self, mut new: S) -> Result<()> {
         host::work("apply").await;
         while let Some((entry, responder)) = new.try_next().await? {
             self.lock().applied.push(entry);
@@ -192,11 +192,15 @@ fn cut(error: impl std::error::Error + 'static) -> Unreachable<C> {
 }
 
 async fn start(id: u64, store: Store) -> Raft<C, Store> {
+    let State { flushed, applied, snapshot, .. } = std::mem::take(&mut *store.lock());
+    let applied = if has("durable") { applied } else { Vec::new() };
+    *store.lock() = State { log: flushed.clone(), flushed, applied, snapshot };
     let config = Config {
         heartbeat_interval: TICK,
         election_timeout_min: 3 * TICK / 2,
         election_timeout_max: 3 * TICK,
         max_payload_entries: 2,
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(if has("policy") { 3 } else { 5000 }),
         max_in_snapshot_log_to_keep: 0,
         enable_pre_vote: Some(has("pre-vote")),
         ..Config::default()
@@ -207,7 +211,7 @@ async fn start(id: u64, store: Store) -> Raft<C, Store> {
 
 /// Handles a request of a peer, a client or an operator. Whoever is refused gets no response.
 async fn handle(raft: Raft<C, Store>, store: Store, input: Value) {
-    let peer = input["peer"].as_u64().unwrap_or_default();
+    let number = |field| input[field].as_u64().unwrap();
     let append = |rpc| raft.append_entries(rpc).map_ok(|it| it.map_err(StreamAppendError::from));
     match host::name(&input) {
         "append" => reply(&input, append).await,
@@ -217,18 +221,16 @@ async fn handle(raft: Raft<C, Store>, store: Store, input: Value) {
         "snapshot" => {
             reply(&input, |(vote, data)| raft.install_full_snapshot(vote, snapshot(data))).await
         }
-        "produce"
-            if let Ok(done) = raft.client_write(input["record"].as_u64().unwrap() as u8).await =>
-        {
+        "produce" if let Ok(done) = raft.client_write(number("record") as u8).await => {
             pipe::emit("ack", json!({"record": input["record"], "offset": done.log_id.index}));
         }
         "read" if raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_ok() => {
             pipe::emit("served", json!({"read": input["read"], "end": store.lock().applied.len()}));
         }
         "compact" => _ = raft.trigger().snapshot().await,
-        "transfer" => _ = raft.trigger().transfer_leader(peer).await,
-        "add" => _ = raft.change_membership(AddVoters([(peer, ())].into()), false).await,
-        "remove" => _ = raft.change_membership(RemoveVoters([peer].into()), false).await,
+        "transfer" => _ = raft.trigger().transfer_leader(number("peer")).await,
+        "add" => _ = raft.change_membership(AddVoters([(number("peer"), ())].into()), false).await,
+        "remove" => _ = raft.change_membership(RemoveVoters([number("peer")].into()), false).await,
         _ => {}
     }
 }
@@ -243,12 +245,15 @@ struct Broker {
 impl pipe::Broker for Broker {
     fn new(id: u64, brokers: &[u64]) -> Self {
         let (mut process, store) = (Process::new(id), Store::default());
-        let raft = process.start(start(id, store.clone()));
-        let mut voters = BTreeSet::from_iter(brokers.to_vec());
-        voters.retain(|&voter| voter <= 3 || !has("members"));
-        if voters.contains(&id) {
-            process.start(raft.initialize(voters)).unwrap();
+        let mut voters = BTreeMap::from_iter(brokers.iter().map(|&voter| (voter, ())));
+        voters.retain(|&voter, _| voter <= 3 || !has("members"));
+        if voters.contains_key(&id) {
+            // `Raft::initialize` writes such an entry too, but begins an election at once.
+            let payload = EntryPayload::Membership(voters.into());
+            let log_id = LogId::new(LeaderIdOf::<C> { term: 0, node_id: 0 }, 0);
+            store.lock().flushed.entries.push(Entry { log_id, payload });
         }
+        let raft = process.start(start(id, store.clone()));
         Self { id, process, store, raft }
     }
 
@@ -256,9 +261,6 @@ impl pipe::Broker for Broker {
         let Self { id, process, store, raft } = self;
         if input["kind"] == "restart" {
             process.restart(*id);
-            let State { flushed, applied, snapshot, .. } = std::mem::take(&mut *store.lock());
-            let applied = if has("durable") { applied } else { Vec::new() };
-            *store.lock() = State { log: flushed.clone(), flushed, applied, snapshot };
             *raft = process.start(start(*id, store.clone()));
         }
         process.take(input, handle(raft.clone(), store.clone(), input.clone()));
@@ -271,8 +273,7 @@ impl pipe::Broker for Broker {
         let State { log, applied, snapshot, .. } = &*self.store.lock();
         let start = snapshot.as_ref().map_or(0, Vec::len) as u64;
         let entries = log.entries.iter().filter(|entry| entry.log_id.index >= start);
-        let record =
-            |it: &Entry| if let EntryPayload::Normal(data) = it.payload { data } else { 0 };
+        let record = |entry: &Entry| if let Normal(record) = entry.payload { record } else { 0 };
         // Several leaders can share a term, and are then ordered by their ids.
         let epoch = |leader: LeaderIdOf<C>| 10 * leader.term + leader.node_id;
         let leads = state.is_leader() && vote.committed && log.vote == Some(vote);

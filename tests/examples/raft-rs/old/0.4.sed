@@ -4,14 +4,18 @@
 s/^(raft = ).*(".[0-9.]+").*/\1\2/
 s/^protobuf = .*/protobuf = "~2.0"/
 
-s/^mod disk;/&\nmod old;/
+s/^mod pipe;/&\nmod old;/
 s/^use raft::\{StateRole.*/use old::*;\nuse raft::{StateRole::Leader, eraftpb::*, *};\nuse old::RawNode;/
-s/^use raft::\{GetEntriesContext.*/use raft::{eraftpb::*, *};/
+s/^struct Disk/pub &/
 s/node: RawNode<Disk>/node: RawNode/
 s/Config::new\(id\)/Config { id, ..Config::default() }/
 /let logger/d
 s/, &logger\).unwrap\(\)/)/
 s/set_conf_state\((\(voters.*\)).into\(\)/set_conf_state(conf_state\1/
+s/RaftState::new\((.*\(\)), (.*)\)\)$/RaftState { hard_state: \1, conf_state: \2 })/
+s/, config.batch_append\) = \(2, .*/,) = (2,);/
+s/node.snap\(\)/node.get_snap()/
+s/((self.node.)?raft.prs\(\)).conf\(\).to_conf_state\(\)/conf_state(\1.nodes(), \1.learner_nodes())/
 s/members.voters\b/members.nodes/g
 /"outgoing"/d
 /"request-snapshot"/d

@@ -6,7 +6,7 @@ use std::ops::{Deref, DerefMut};
 use raft::eraftpb::{ConfState, Entry, HardState, Message, Snapshot};
 use raft::{Config, ReadState, Ready};
 
-use crate::disk::Disk;
+use crate::Disk;
 
 pub fn conf_state(voters: Vec<u64>, learners: Vec<u64>) -> ConfState {
     let mut members = ConfState::new();

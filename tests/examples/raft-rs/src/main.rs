@@ -1,16 +1,74 @@
 //! Puts raft-rs behind the pipe of `conform search`. Words on the command line turn features on.
 
-mod disk;
 #[path = "../../pipe.rs"]
 mod pipe;
 
+use pipe::emit;
 use protobuf::Message as _;
-use raft::{StateRole::Leader, eraftpb::ConfChangeTransition::*, prelude::*};
+use raft::{StateRole::Leader, eraftpb::ConfChangeTransition::*, prelude::*, *};
 use serde_json::{Value, json};
-use {disk::Disk, pipe::emit};
+
+/// Features, and the work that each makes slow.
+const WORK: [(&str, &str); 3] =
+    [("batches", "ready"), ("slow-disk", "flush"), ("slow-apply", "apply")];
 
 fn on(feature: &str) -> bool {
     pipe::has(feature) || pipe::has("all")
+}
+
+#[derive(Clone, Debug)]
+struct Disk {
+    hard: HardState,
+    /// The applied records, with their index, term and members.
+    machine: Snapshot,
+    /// The first entry only keeps the index and term at which the log was compacted.
+    entries: Vec<Entry>,
+}
+
+impl Disk {
+    fn applied(&self) -> u64 {
+        self.machine.get_metadata().index
+    }
+
+    fn offset(&self, index: u64) -> usize {
+        (index - self.entries[0].index) as usize
+    }
+}
+
+impl Storage for Disk {
+    fn initial_state(&self) -> Result<RaftState> {
+        Ok(RaftState::new(self.hard.clone(), self.machine.get_metadata().get_conf_state().clone()))
+    }
+
+    fn entries(
+        &self,
+        low: u64,
+        high: u64,
+        max_size: impl Into<Option<u64>>,
+        _: GetEntriesContext,
+    ) -> Result<Vec<Entry>> {
+        let mut entries = self.entries[self.offset(low)..self.offset(high)].to_vec();
+        util::limit_size(&mut entries, max_size.into());
+        Ok(entries)
+    }
+
+    fn term(&self, index: u64) -> Result<u64> {
+        let at = index.checked_sub(self.entries[0].index).ok_or(StorageError::Compacted)?;
+        Ok(self.entries.get(at as usize).ok_or(StorageError::Unavailable)?.term)
+    }
+
+    fn first_index(&self) -> Result<u64> {
+        Ok(self.entries[0].index + 1)
+    }
+
+    fn last_index(&self) -> Result<u64> {
+        Ok(self.entries.last().unwrap().index)
+    }
+
+    fn snapshot(&self, at_least: u64, _: u64) -> Result<Snapshot> {
+        let snapshot = (self.applied() >= at_least.max(1)).then(|| self.machine.clone());
+        Ok(snapshot.ok_or(StorageError::SnapshotTemporarilyUnavailable)?)
+    }
 }
 
 struct Broker {
@@ -28,7 +86,8 @@ fn boot(id: u64, disk: Disk, attempts: u8) -> Broker {
     (config.heartbeat_tick, config.election_tick) = (1, 2);
     (config.min_election_tick, config.max_election_tick) = (2, 3); // That leaves no randomness.
     (config.pre_vote, config.check_quorum) = (on("pre-vote"), on("check-quorum"));
-    (config.applied, config.max_inflight_msgs) = (disk.applied(), 2);
+    (config.max_inflight_msgs, config.batch_append) = (2, on("batches"));
+    config.applied = disk.applied();
     let logger = slog::Logger::root(slog::Discard, slog::o!());
     let node = RawNode::new(&config, disk.clone(), &logger).unwrap();
     Broker { node, flushed: disk, unflushed: vec![], unapplied: vec![], reads: vec![], attempts }
@@ -71,24 +130,27 @@ impl pipe::Broker for Broker {
             "apply" => self.apply(),
             "compact" => _ = node.mut_store().entries.drain(..applied),
             "request-snapshot" => _ = node.request_snapshot(),
-            _ if node.raft.state != Leader => {} // That includes `start`.
+            name if ["start", "ready"].contains(&name) || node.raft.state != Leader => {}
             "transfer" => node.transfer_leader(number("peer")),
             change => self.change_members(change, number("peer")),
         }
-        while self.work() {}
+        // With batches, a message waits for the next `Ready`, which thus covers several inputs.
+        let waits = on("batches") && input["kind"] == "message" && self.node.snap().is_none();
+        while !waits && self.work() {}
     }
 
     fn show(&self) -> Value {
         let (raft, disk) = (&self.node.raft, self.node.store());
-        let (members, entries) = (disk.members(), &disk.entries[1..]);
-        let work = [("flush", self.unflushed.len()), ("apply", self.unapplied.len())];
+        let (members, entries) = (raft.prs().conf().to_conf_state(), raft.raft_log.all_entries());
+        let idle = [!self.node.has_ready(), self.unflushed.is_empty(), self.unapplied.is_empty()];
         let state = (
             (disk, on("power").then_some(&self.flushed), &self.unapplied),
+            (&entries, raft.hard_state()),
             Vec::from_iter(self.unflushed.iter().map(|(_, disk, messages)| (disk, messages))),
             (raft.state, raft.leader_id, raft.lead_transferee, raft.election_elapsed.min(2)),
             (raft.raft_log.persisted, raft.pending_conf_index, raft.pending_request_snapshot),
             (Vec::from_iter(raft.prs().iter()), raft.prs().votes()),
-            (&raft.read_only, &self.reads, self.attempts),
+            (&raft.msgs, &raft.read_only, &raft.read_states, &self.reads, self.attempts),
         );
         json!({
             "log_start": disk.entries[0].index,
@@ -100,7 +162,7 @@ impl pipe::Broker for Broker {
             "voters": members.voters,
             "outgoing": members.voters_outgoing,
             "learners": members.learners,
-            "pending": Vec::from_iter(work.iter().filter(|it| it.1 > 0).map(|it| it.0)),
+            "pending": Vec::from_iter(WORK.iter().zip(idle).filter(|it| !it.1).map(|it| it.0.1)),
             "facts": {"term": raft.term, "role": format!("{:?}", raft.state)},
             "digest": pipe::digest(format!("{state:?}")),
         })
@@ -109,7 +171,7 @@ impl pipe::Broker for Broker {
 
 impl Broker {
     fn change_members(&mut self, name: &str, peer: u64) {
-        let members = self.node.store().members();
+        let members = self.node.raft.prs().conf().to_conf_state();
         let (votes, learns) = (members.voters.contains(&peer), members.learners.contains(&peer));
         let change_type = match name {
             _ if members.voters == [peer] => return,
@@ -130,7 +192,8 @@ impl Broker {
         if raft.raft_log.applied < applied && applied <= raft.raft_log.persisted {
             self.node.advance_apply_to(applied);
         } else if raft.state == Leader && !raft.promotable() && pipe::has("step-down") {
-            self.node.raft.become_follower(raft.term, raft::INVALID_ID);
+            // The library leaves a removed leader in office.
+            self.node.raft.become_follower(raft.term, INVALID_ID);
         } else if !self.unflushed.is_empty() && !on("slow-disk") {
             self.flush();
         } else if self.node.has_ready() {
@@ -223,12 +286,11 @@ fn main() {
         ("removals", "remove", json!({"max": 2, "peer": true})),
     ];
     let actions = actions.into_iter().filter(|it| on(it.0));
-    let work = [("slow-disk", "flush"), ("slow-apply", "apply")];
     pipe::serve::<Broker>(json!({
         "controller": false,
         "timers": ["tick"],
         "actions": Value::from_iter(actions.map(|(_, name, limits)| (name, limits))),
-        "work": Vec::from_iter(work.iter().filter(|it| on(it.0)).map(|it| it.1)),
+        "work": Vec::from_iter(WORK.iter().filter(|it| on(it.0)).map(|it| it.1)),
         "reads": on("reads"),
         "power_losses": on("power"),
         "writes": if on("crashes") { 4 } else { 0 },

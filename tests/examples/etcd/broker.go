@@ -13,8 +13,6 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-func on(feature string) bool { return Has(feature) || Has("all") }
-
 func main() {
 	Ignored = append(Ignored, "logger", "callStats")
 	Capped["electionElapsed"] = 3 // A broker that cannot vote counts on past its timeout.
@@ -23,20 +21,20 @@ func main() {
 		"compact": "snapshots", "transfer": "transfers",
 		"add": "grow", "remove": "shrink", "learner": "learners", "replace": "joint",
 	} {
-		if on(feature) {
+		if On(feature) {
 			actions[name] = Object{"max": 3, "peer": name != "compact"}
 		}
 	}
 	wishes := Object{
 		"controller": false, "timers": []string{"tick"}, "clock": Has("lease"), "actions": actions,
-		"reads": on("reads"), "reordering": on("reorder"), "duplicates": on("duplicates"),
+		"reads": On("reads"), "reordering": On("reorder"), "duplicates": On("duplicates"),
 	}
-	if on("async") {
+	if On("async") {
 		wishes["work"] = []string{"append", "apply"}
 	} else if Has("slow") {
 		wishes["work"] = []string{"apply"}
 	}
-	if on("crashes") {
+	if On("crashes") {
 		wishes["power_losses"], wishes["writes"] = true, 3
 	}
 	Serve(wishes, newBroker)
@@ -81,7 +79,7 @@ type broker struct {
 func newBroker(id uint64, voters []uint64) Broker[message] {
 	if Has("alone") {
 		voters = voters[:1]
-	} else if on("grow") {
+	} else if On("grow") {
 		voters = voters[:min(3, len(voters))]
 	}
 	disk, one := raft.NewMemoryStorage(), new(uint64(1))
@@ -98,7 +96,10 @@ func (b *broker) Take(in Input[message]) {
 	case "restart":
 		b.boot()
 	case "timer":
-		if b.node.Tick(); Has("lease") {
+		for n := 0; n == 0 || Has("timeouts") && n < 3 && !b.node.HasReady(); n++ {
+			b.node.Tick()
+		}
+		if Has("lease") {
 			Set("tick", 1)
 		}
 	case "message":
@@ -127,13 +128,12 @@ func (b *broker) Take(in Input[message]) {
 
 func (b *broker) boot() {
 	config := raft.Config{
-		ID: b.id, Storage: b.disk, HeartbeatTick: 1, ElectionTick: 2,
-		Logger:        &raft.DefaultLogger{Logger: log.New(io.Discard, "", 0)},
-		MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 256, DisableProposalForwarding: true,
-		PreVote: on("prevote"), CheckQuorum: on("checkquorum"),
-		AsyncStorageWrites: on("async"), StepDownOnRemoval: on("stepdown"),
+		ID: b.id, Storage: b.disk, Logger: &raft.DefaultLogger{Logger: log.New(io.Discard, "", 0)},
+		HeartbeatTick: 1, ElectionTick: 2, MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 256,
+		PreVote: On("prevote"), CheckQuorum: On("checkquorum"), DisableProposalForwarding: true,
+		AsyncStorageWrites: On("async"), StepDownOnRemoval: On("stepdown"),
 	}
-	if on("batch1") {
+	if On("batch1") {
 		config.MaxSizePerMsg, config.MaxInflightMsgs = 1, 2
 	}
 	if Has("lease") {
@@ -172,7 +172,7 @@ func (b *broker) act(name string, peer uint64) {
 
 func (b *broker) handle(rd raft.Ready) {
 	b.status, b.reads = b.node.BasicStatus(), append(b.reads, rd.ReadStates...)
-	if on("async") {
+	if On("async") {
 		b.route(rd.Messages)
 		return
 	}
@@ -216,12 +216,12 @@ func (b *broker) save(snapshot *pb.Snapshot, entries []*pb.Entry, hard *pb.HardS
 	}
 	check(b.disk.Append(entries))
 	if !raft.IsEmptyHardState(hard) {
-		if !hasSnapshot {
+		if !hasSnapshot && !Has("atomic") {
 			Write()
 		}
 		check(b.disk.SetHardState(hard))
 	}
-	if sync || hasSnapshot || !on("crashes") {
+	if sync || hasSnapshot || !On("crashes") {
 		b.synced, _, _ = b.disk.InitialState()
 	}
 }

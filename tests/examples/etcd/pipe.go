@@ -131,6 +131,9 @@ func (d *dice) Read(bytes []byte) (int, error) {
 // Has says whether the command line has this word.
 func Has(argument string) bool { return slices.Contains(os.Args[1:], argument) }
 
+// On says whether the command line has this word, or `all`.
+func On(feature string) bool { return Has(feature) || Has("all") }
+
 // Serve greets with these wishes, and responds until the pipe closes. For each start, it creates a
 // broker with an empty disk, which then gets that input.
 func Serve[Body any](wishes Object, create func(id uint64, brokers []uint64) Broker[Body]) {

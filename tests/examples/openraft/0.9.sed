@@ -1,6 +1,9 @@
 # Rewrites the adapter for openraft 0.9, which has neither pre-vote nor a transfer of leadership.
 
 /^openraft-rt/d
+/^\[workspace\]/i\
+[lints.rust]\
+unexpected_cfgs = "allow"
 s/"tokio-rt"/"generic-snapshot-data", "storage-v2"/
 
 # The types.

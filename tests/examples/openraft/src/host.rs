@@ -116,7 +116,10 @@ pub fn serve<B: pipe::Broker>(work: &[&str], actions: &[(&str, &str, bool)]) {
     // Tokio catches the panic of a task. The search should learn of it, unless told otherwise.
     set_hook(Box::new(|panic| {
         if !pipe::has("catch-panics") {
-            eprintln!("{}", panic.to_string().replace('\n', " "));
+            let at = panic.location().unwrap();
+            let file = at.file().rsplit("/src/").next().unwrap();
+            let message = panic.payload_as_str().unwrap_or_default().replace('\n', " ");
+            eprintln!("{file}:{}: {message}", at.line());
             std::process::exit(101);
         }
     }));

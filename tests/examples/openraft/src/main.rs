@@ -22,6 +22,8 @@ type Entry = EntryOf<C>;
 type Snapshot = SnapshotOf<C, Vec<Entry>>;
 type Store = Arc<parking_lot::Mutex<State>>;
 type Reply<T, E = RPCError<C>> = std::result::Result<T, E>;
+type Peer = u64;
+type Done = IOFlushed<C>;
 type Applicable = Result<EntryResponder<C>>;
 type Append = AppendEntriesRequest<C>;
 type Transfer = TransferLeaderRequest<C>;
@@ -82,10 +84,7 @@ impl RaftLogStorage<C> for Store {
     async fn save_vote(&mut self, vote: &VoteOf<C>) -> Result<()> {
         Ok(write(self.clone(), |log| log.vote = Some(*vote)).await?)
     }
-    async fn append<I>(&mut self, new: I, done: IOFlushed<C>) -> Result<()>
-    where
-        I: IntoIterator<Item = Entry>,
-    {
+    async fn append<I: IntoIterator<Item = Entry>>(&mut self, new: I, done: Done) -> Result<()> {
         let flush = write(self.clone(), |log| log.entries.extend(new));
         tokio::spawn(flush.map_ok(|()| done.io_completed(Ok(()))));
         Ok(())
@@ -152,29 +151,27 @@ fn snapshot(applied: Vec<Entry>) -> Snapshot {
     Snapshot { meta, snapshot: applied }
 }
 
-struct Peer(u64);
-
 impl RaftNetworkFactory<C> for () {
     type Network = Peer;
     async fn new_client(&mut self, target: u64, _: &()) -> Peer {
-        Peer(target)
+        target
     }
 }
 
 impl RaftNetworkV2<C> for Peer {
     type SnapshotData = Vec<Entry>;
     async fn append_entries(&mut self, rpc: Append, _: RPCOption) -> Reply<AppendResult<C>> {
-        let result: StreamAppendResult<C> = host::call(self.0, "append", rpc).await.map_err(cut)?;
+        let result: StreamAppendResult<C> = host::call(*self, "append", rpc).await.map_err(cut)?;
         Ok(result.map_err(Into::into))
     }
     async fn vote(&mut self, rpc: VoteRequest<C>, _: RPCOption) -> Reply<VoteResponse<C>> {
-        Ok(host::call(self.0, "vote", rpc).await.map_err(cut)?)
+        Ok(host::call(*self, "vote", rpc).await.map_err(cut)?)
     }
     async fn pre_vote(&mut self, rpc: VoteRequest<C>, _: RPCOption) -> Reply<VoteResponse<C>> {
-        Ok(host::call(self.0, "pre-vote", rpc).await.map_err(cut)?)
+        Ok(host::call(*self, "pre-vote", rpc).await.map_err(cut)?)
     }
     async fn transfer_leader(&mut self, rpc: Transfer, _: RPCOption) -> Reply<Transferred> {
-        Ok(host::call(self.0, "take-over", rpc).await.map_err(cut)?)
+        Ok(host::call(*self, "take-over", rpc).await.map_err(cut)?)
     }
     async fn full_snapshot(
         &mut self,
@@ -183,7 +180,7 @@ impl RaftNetworkV2<C> for Peer {
         _cancel: impl Future,
         _: RPCOption,
     ) -> Reply<SnapshotResponse<C>, StreamingError<C>> {
-        Ok(host::call(self.0, "snapshot", (vote, snapshot.snapshot)).await.map_err(cut)?)
+        Ok(host::call(*self, "snapshot", (vote, snapshot.snapshot)).await.map_err(cut)?)
     }
 }
 
@@ -213,14 +210,13 @@ async fn start(id: u64, store: Store) -> Raft<C, Store> {
 async fn handle(raft: Raft<C, Store>, store: Store, input: Value) {
     let number = |field| input[field].as_u64().unwrap();
     let append = |rpc| raft.append_entries(rpc).map_ok(|it| it.map_err(StreamAppendError::from));
+    let install = |(vote, data)| raft.install_full_snapshot(vote, snapshot(data));
     match host::name(&input) {
         "append" => reply(&input, append).await,
         "vote" => reply(&input, |rpc| raft.vote(rpc)).await,
         "pre-vote" => reply(&input, |rpc| raft.pre_vote(rpc)).await,
         "take-over" => reply(&input, |rpc| raft.handle_transfer_leader(rpc)).await,
-        "snapshot" => {
-            reply(&input, |(vote, data)| raft.install_full_snapshot(vote, snapshot(data))).await
-        }
+        "snapshot" => reply(&input, install).await,
         "produce" if let Ok(done) = raft.client_write(number("record") as u8).await => {
             pipe::emit("ack", json!({"record": input["record"], "offset": done.log_id.index}));
         }
@@ -276,18 +272,22 @@ impl pipe::Broker for Broker {
         let record = |entry: &Entry| if let Normal(record) = entry.payload { record } else { 0 };
         // Several leaders can share a term, and are then ordered by their ids.
         let epoch = |leader: LeaderIdOf<C>| 10 * leader.term + leader.node_id;
-        let leads = state.is_leader() && vote.committed && log.vote == Some(vote);
         let mut voters = membership_config.membership().get_joint_config().clone();
+        // The members in effect are compared too, once their entry is applied and no work waits.
+        let (end, pending) = (applied.len() as u64, self.process.pending());
+        let members = membership_config.log_id().filter(|it| it.index < end && pending.is_empty());
+        let members = members.max(*crate::snapshot(applied.clone()).meta.last_membership.log_id());
+        let machine = (Vec::from_iter(applied.iter().map(record)), members);
         json!({
             "log_start": start,
             "log": Vec::from_iter(entries.clone().map(record)),
             "epochs": Vec::from_iter(entries.map(|entry| epoch(entry.log_id.leader_id))),
             "hw": log.committed.max(last(applied)).next_index(),
-            "applied": {"end": applied.len(), "state": Vec::from_iter(applied.iter().map(record))},
-            "leads": leads.then(|| epoch(vote.leader_id)),
+            "applied": {"end": end, "state": machine},
+            "leads": (state.is_leader() && log.vote == Some(vote)).then(|| epoch(vote.leader_id)),
             "voters": voters.pop().unwrap_or_default(),
             "outgoing": voters.pop().unwrap_or_default(),
-            "pending": self.process.pending(),
+            "pending": pending,
             "facts": {"term": vote.leader_id.term, "role": state},
         })
     }

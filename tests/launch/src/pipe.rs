@@ -110,8 +110,9 @@ impl Pipe {
         line: &str,
         patience: Duration,
     ) -> Result<T, String> {
-        self.send(&format!("{line}\n"), patience);
-        self.response(line, patience)
+        let deadline = Instant::now() + patience;
+        self.write(format!("{line}\n").as_bytes(), deadline);
+        self.response_by(line, deadline, patience)
     }
 
     /// Sends whole lines. If there are several, they must fit into the pipe, because nobody reads
@@ -126,8 +127,17 @@ impl Pipe {
         line: &str,
         patience: Duration,
     ) -> Result<T, String> {
+        self.response_by(line, Instant::now() + patience, patience)
+    }
+
+    fn response_by<T: DeserializeOwned>(
+        &mut self,
+        line: &str,
+        deadline: Instant,
+        patience: Duration,
+    ) -> Result<T, String> {
         let what = || format!("its response to {}", shortened(line));
-        let response = self.line(&what, Instant::now() + patience, patience)?;
+        let response = self.line(&what, deadline, patience)?;
         serde_json::from_str(&response).map_err(|error| self.malformed(&response, &what(), &error))
     }
 

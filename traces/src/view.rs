@@ -454,6 +454,10 @@ pub trait World {
     /// The history variables.
     fn ghost(&self) -> &Ghost;
 
+    /// A fact that a user's own replica shows.
+    fn own_fact(&self, _broker: Node, _name: &str) -> Option<&serde_json::Value> {
+        None
+    }
     /// The `acks` settings that producers may use.
     #[inline]
     fn acks(&self) -> &[Acks] {

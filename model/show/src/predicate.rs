@@ -127,6 +127,11 @@ impl fmt::Display for Predicate {
     }
 }
 
+/// How an expression spells the name or the text of a fact that a user's own replica shows.
+pub fn as_word(text: &str) -> String {
+    text.to_ascii_lowercase().replace([' ', '-'], "_")
+}
+
 /// Parses an expression about a cluster that is true or false.
 fn condition(text: &str, vocabulary: Vocabulary<'_>) -> Result<Term, Mistake> {
     let lower = text.to_ascii_lowercase();

@@ -5,10 +5,11 @@ use std::ops::Range;
 use klog_trace::action::Node;
 use klog_trace::property::Property;
 use klog_trace::{BrokerView, ControllerView, Ghost, World};
+use serde_json::Value as Json;
 
-use super::Value;
 use super::path::{Path, Root};
 use super::term::{Binding, ClusterTerm, Domain, Quantifier, Term};
+use super::{Value, as_word};
 
 /// The part of a [`World`] that expressions read, as a trait object.
 pub trait State {
@@ -17,6 +18,7 @@ pub trait State {
     fn controller_view(&self) -> &ControllerView;
     fn history(&self) -> &Ghost;
     fn satisfies(&self, property: Property) -> bool;
+    fn fact(&self, id: Node, name: &str) -> Value;
 }
 
 impl<W: World> State for W {
@@ -38,6 +40,15 @@ impl<W: World> State for W {
 
     fn satisfies(&self, property: Property) -> bool {
         property.check(self).is_none()
+    }
+
+    fn fact(&self, id: Node, name: &str) -> Value {
+        match self.own_fact(id, name) {
+            Some(Json::Bool(flag)) => Value::Bool(*flag),
+            Some(Json::Number(number)) => number.as_i64().map_or(Value::None, Value::Number),
+            Some(Json::String(text)) => Value::Word(as_word(text).into()),
+            _ => Value::None,
+        }
     }
 }
 
@@ -121,6 +132,10 @@ impl Cluster<'_> {
         match term {
             ClusterTerm::Variable(number) => Value::Number(self.variables[*number]),
             ClusterTerm::Field(path, operands) => self.field(path, operands).unwrap_or(Value::None),
+            ClusterTerm::OwnFact(name, broker) => {
+                let id = Source::Cluster(*self).number(broker);
+                id.map_or(Value::None, |id| self.now.fact(id, name))
+            }
             ClusterTerm::Holds(property) => Value::Bool(self.now.satisfies(*property)),
             ClusterTerm::Quantified(binding, body) => self.quantified(binding, body),
             ClusterTerm::Old(term) => {

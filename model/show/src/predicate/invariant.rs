@@ -29,10 +29,19 @@ impl Invariant {
 
     /// Parses `NAME: EXPRESSION`, or an expression alone, for at most `brokers` brokers.
     pub fn parse(text: &str, brokers: Node) -> Result<Self, ParseError> {
+        Self::parse_in(text, Vocabulary::Step(brokers))
+    }
+
+    /// The same for a user's own replica, whose brokers also have `facts`.
+    pub fn parse_with_facts(text: &str, brokers: Node) -> Result<Self, ParseError> {
+        Self::parse_in(text, Vocabulary::Own(brokers))
+    }
+
+    fn parse_in(text: &str, vocabulary: Vocabulary<'_>) -> Result<Self, ParseError> {
         let (name, expression) = split(text).map_err(|mistake| mistake.within(text))?;
 
         let start = text.len() - expression.len();
-        let term = condition(expression, Vocabulary::Step(brokers))
+        let term = condition(expression, vocabulary)
             .map_err(|mistake| Mistake { at: start + mistake.at, ..mistake }.within(text))?;
 
         let expression = expression.split_whitespace().collect::<Vec<_>>().join(" ");

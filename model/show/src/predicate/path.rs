@@ -353,7 +353,7 @@ impl Descent {
                 Type::Number => Value::Number(0),
                 Type::Bool => Value::Bool(false),
                 Type::List(_) => Value::List(Vec::new()),
-                Type::None | Type::Word(_) | Type::Fields(_) => Value::None,
+                Type::None | Type::Any | Type::Word(_) | Type::Fields(_) => Value::None,
             };
             self.steps.push(Step::Field(word.into()));
             self.schema = Some(next);
@@ -418,6 +418,8 @@ fn unknown(word: &str, names: &[String]) -> (String, Vec<String>) {
 pub enum Type {
     /// The type of the literal `none`.
     None,
+    /// A fact of a user's own replica, whose type shows only in a state.
+    Any,
     Bool,
     Number,
     /// An enum with these variants.
@@ -440,7 +442,7 @@ impl Type {
     /// Whether values of the two types can be equal.
     pub fn is_comparable_to(&self, other: &Self) -> bool {
         match (self, other) {
-            (Self::None, _) | (_, Self::None) => true,
+            (Self::None | Self::Any, _) | (_, Self::None | Self::Any) => true,
             (Self::List(one), Self::List(other)) => one.is_comparable_to(other),
             (Self::Word(one), Self::Word(other)) => one.iter().any(|word| other.contains(word)),
             _ => std::mem::discriminant(self) == std::mem::discriminant(other),
@@ -451,6 +453,7 @@ impl Type {
     pub fn name(&self) -> String {
         match self {
             Self::None => "none".into(),
+            Self::Any => "a fact".into(),
             Self::Bool => "true or false".into(),
             Self::Number => "a number".into(),
             Self::Word(words) => any_of(words),

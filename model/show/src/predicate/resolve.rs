@@ -26,6 +26,8 @@ pub enum Vocabulary<'a> {
     State(Node),
     /// The same, and `old`.
     Step(Node),
+    /// The same, and the `facts` of a user's own replica.
+    Own(Node),
 }
 
 type Resolved = Result<(Term, Type), Mistake>;
@@ -102,9 +104,14 @@ impl<'a> Resolver<'a> {
 
     fn broker_id(&self, at: usize, id: Node) -> Result<Term, Mistake> {
         match self.vocabulary {
-            Vocabulary::State(brokers) | Vocabulary::Step(brokers) if id > brokers => Err(
-                Mistake::new(at, format!("there is no b{id}: the brokers are b1 to b{brokers}")),
-            ),
+            Vocabulary::State(brokers) | Vocabulary::Step(brokers) | Vocabulary::Own(brokers)
+                if id > brokers =>
+            {
+                Err(Mistake::new(
+                    at,
+                    format!("there is no b{id}: the brokers are b1 to b{brokers}"),
+                ))
+            }
             _ => Ok(Term::Value(Value::Number(id.into()))),
         }
     }
@@ -175,8 +182,11 @@ impl<'a> Resolver<'a> {
     fn comparison(&mut self, operator: Operator, [left, right]: &[Syntax<'_>; 2]) -> Resolved {
         // In `life = up`, only the type of `life` shows that `up` is a variant.
         let left_alone = self.resolve(left, &[]);
-        let variants = left_alone.as_ref().map_or_default(|(_, ty)| ty.words());
-        let right_side = self.resolve(right, variants);
+        let variants = left_alone.as_ref().map_or_default(|(_, ty)| match (ty, operator) {
+            (Type::Any, Operator::Eq | Operator::Ne | Operator::In) => self.texts_in(right),
+            _ => ty.words().to_vec(),
+        });
+        let right_side = self.resolve(right, &variants);
         let (left_term, left_type) = match &right_side {
             // The variant may be on the left, as in `up = life`.
             Ok((_, ty)) if is_literal(left) && !ty.words().is_empty() => {
@@ -230,8 +240,8 @@ fn check_operands(
         (Operator::Eq | Operator::Ne, _) => {
             (right_at, format!("{}, as on the left", left.name()), right)
         }
-        _ if *left != Type::Number => (left_at, Type::Number.name(), left),
-        (_, Type::Number) => return Ok(()),
+        _ if !matches!(left, Type::Number | Type::Any) => (left_at, Type::Number.name(), left),
+        (_, Type::Number | Type::Any) => return Ok(()),
         _ => (right_at, Type::Number.name(), right),
     };
     Err(Mistake::new(at, format!("expected {expected}, found {}", found.name())))

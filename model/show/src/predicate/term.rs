@@ -29,6 +29,8 @@ pub enum ClusterTerm {
     Variable(usize),
     /// A field. The operands are the path's computed indices, and then its broker, if it has one.
     Field(Path, Vec<Term>),
+    /// A fact of a user's own replica, with its broker.
+    OwnFact(String, Term),
     Holds(Property),
     Quantified(Binding, Term),
     /// The value in the previous state.
@@ -90,6 +92,7 @@ impl Term {
         for term in self.cluster_terms() {
             match term {
                 ClusterTerm::Field(path, _) => fields.extend(path.field()),
+                ClusterTerm::OwnFact(name, _) => _ = fields.insert(format!("facts.{name}")),
                 ClusterTerm::Holds(property) => {
                     fields.insert(format!("property:{}", property.id()));
                 }
@@ -125,7 +128,9 @@ impl Term {
             Self::OfCluster(term) => match &**term {
                 ClusterTerm::Variable(_) | ClusterTerm::Holds(_) => &[],
                 ClusterTerm::Field(_, operands) => operands,
-                ClusterTerm::Quantified(_, body) | ClusterTerm::Old(body) => slice::from_ref(body),
+                ClusterTerm::OwnFact(_, body)
+                | ClusterTerm::Quantified(_, body)
+                | ClusterTerm::Old(body) => slice::from_ref(body),
             },
         }
     }

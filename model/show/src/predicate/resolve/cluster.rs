@@ -6,7 +6,7 @@ use klog_trace::usage::spelled;
 use super::{Resolved, Resolver, Vocabulary};
 use crate::predicate::Type;
 use crate::predicate::error::{Mistake, suggestions};
-use crate::predicate::parse::{Binder, KEYWORDS, Syntax};
+use crate::predicate::parse::{Binder, Form, KEYWORDS, Syntax};
 use crate::predicate::path::{self, Name, Path, Root, Segment, broker};
 use crate::predicate::term::{Binding, ClusterTerm, Domain, Quantifier, Term};
 
@@ -77,7 +77,7 @@ impl Resolver<'_> {
     }
 
     pub(super) fn old(&mut self, at: usize, inner: &Syntax<'_>) -> Resolved {
-        if !matches!(self.vocabulary, Vocabulary::Step(_)) {
+        if !matches!(self.vocabulary, Vocabulary::Step(_) | Vocabulary::Own(_)) {
             return Err(Mistake::new(at, "only an invariant can read the previous state"));
         }
         if self.is_within_old {
@@ -124,7 +124,8 @@ impl Resolver<'_> {
         }
 
         // A bare field has no segment for its root, so all segments are passed on.
-        if let Some(number) = self.variable(None).filter(|_| Root::Broker.has_field(word)) {
+        let is_of_a_broker = Root::Broker.has_field(word) || self.fact_in(segments).is_some();
+        if let Some(number) = self.variable(None).filter(|_| is_of_a_broker) {
             let variable = self.read(number);
             return self.field(Root::Broker, Some(variable), segments, indices);
         }
@@ -142,6 +143,9 @@ impl Resolver<'_> {
         segments: &[Segment<'_>],
         indices: &[Syntax<'_>],
     ) -> Resolved {
+        if let Some((name, broker)) = self.fact_in(segments).zip(broker.clone()) {
+            return Ok((ClusterTerm::OwnFact(name.to_owned(), broker).into(), Type::Any));
+        }
         let (own, of_next_broker) = path::split_after_broker(root, segments);
         let path = Path::below(root, own)?;
 
@@ -159,6 +163,30 @@ impl Resolver<'_> {
             return Ok((term, ty));
         }
         self.field(Root::Broker, Some(term), of_next_broker, indices)
+    }
+
+    /// The name in a path such as `facts.term`.
+    fn fact_in<'t>(&self, segments: &[Segment<'t>]) -> Option<&'t str> {
+        let (Vocabulary::Own(_), [first, second]) = (self.vocabulary, segments) else {
+            return None;
+        };
+        match (first.name, second.name) {
+            (Name::Word("facts"), Name::Word(name)) => Some(name),
+            _ => None,
+        }
+    }
+
+    /// The words that are texts if a fact is compared with them: all but literals and variables.
+    pub(super) fn texts_in(&self, syntax: &Syntax<'_>) -> Vec<String> {
+        if let Form::Set(members) = &syntax.form {
+            return members.iter().flat_map(|member| self.texts_in(member)).collect();
+        }
+        let is_text = |word: &&str| {
+            !["true", "false", "none"].contains(word)
+                && broker(word).is_none()
+                && self.variable(Some(word)).is_none()
+        };
+        syntax.word().filter(is_text).map(str::to_owned).into_iter().collect()
     }
 
     /// The number of the innermost variable with this name.

@@ -10,6 +10,7 @@ transfers  An operator moves the leadership.
 forwards   Followers get writes too. These have no record.
 eager      The leader sends each write at once.
 whole      Batches have their default size, and not that of two writes.
+stalls     Stalls count even with small batches, whose known livelock would hide the rest.
 large      A write has 3 kB of binary data.
 power      A power loss takes what the kernel has not written back of the journal.
 reorder    Messages overtake each other, as they cannot on one TCP connection.
@@ -77,8 +78,8 @@ class Network(Transport):  # type: ignore[misc]
         self.me = me
 
     def addNode(self, node: Any) -> None:
-        if node.id != self.me:
-            self._onNodeConnected(node)
+        assert node.id != self.me, "a broker has become its own partner"
+        self._onNodeConnected(node)
 
     def dropNode(self, node: Any) -> None:
         self._onNodeDisconnected(node)
@@ -86,8 +87,7 @@ class Network(Transport):  # type: ignore[misc]
     def send(self, node: Any, message: Json) -> bool:
         if message.get("serialized", True) is None:
             CLOCK.now += 1  # While it writes a snapshot, a leader repeats this until time is up.
-        if node.id != self.me:
-            pipe.emit("send", {"to": node.id, "body": convert(message, label_of, bytes.decode)})
+        pipe.emit("send", {"to": node.id, "body": convert(message, label_of, bytes.decode)})
         return True
 
 
@@ -270,4 +270,6 @@ greeting = {
     "power_losses": "power" in WORDS,
     "reordering": "reorder" in WORDS,
 }
+if not WORDS & {"whole", "stalls"}:
+    greeting["accept"] = ["acknowledges-again", "outlives-a-minority", "catches-up"]
 pipe.serve(Broker, greeting)

@@ -177,9 +177,10 @@ struct Broker {
 
 impl Broker {
     fn stored(&self) -> String {
-        let Instance { disk, paxos, .. } = self.instances.last().unwrap();
-        let ballots = (disk.get_promise(), disk.get_accepted_round());
-        format!("{:?}", (ballots, disk.get_decided_idx(), paxos.read_entries(..)))
+        let of = |it: &Instance| {
+            (it.promise(), it.disk.get_accepted_round(), it.decided, it.paxos.read_entries(..))
+        };
+        format!("{:?}", self.instances.iter().map(of).collect::<Vec<_>>())
     }
 }
 

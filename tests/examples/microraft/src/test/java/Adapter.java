@@ -57,6 +57,8 @@ final class Adapter implements Pipe.Broker, RaftNodeExecutor, Transport, StateMa
     if (has("slow")) greeting.with("work", List.of("flush"));
     if (has("crashes")) greeting.with("writes", 4);
     if (!has("down")) greeting.with("tolerates", 0);
+    var stalls = List.of("acknowledges-again", "outlives-a-minority", "catches-up", "serves-again");
+    if (features.contains("may-stall")) greeting.with("accept", stalls);
     if (has("asserts")) Pipe.dieOfLoggedErrors();
     Pipe.serve(greeting, Adapter::new);
   }
@@ -99,7 +101,7 @@ final class Adapter implements Pipe.Broker, RaftNodeExecutor, Transport, StateMa
             .setLeaderHeartbeatTimeoutSecs(TIMEOUT_SECS)
             .setRaftNodeReportPublishPeriodSecs(1)
             .setAppendEntriesRequestBatchSize(has("batches") ? 1 : 10)
-            .setMaxPendingLogEntryCount(20)
+            .setMaxPendingLogEntryCount(features.contains("one-pending") ? 1 : 20)
             .setCommitCountToTakeSnapshot(has("snapshots") ? 3 : 60);
     InstantSource clock = () -> Instant.ofEpochMilli(nowTimestamp);
     var builder = RaftNode.newBuilder().setGroupId("g").setConfig(config.build()).setStore(disk);
@@ -169,9 +171,10 @@ final class Adapter implements Pipe.Broker, RaftNodeExecutor, Transport, StateMa
         .with("digest", Pipe.digest(this, this::whatCounts));
   }
 
-  /** Only the age of a timestamp affects behaviour, and only up to the timeout. */
+  /** Constants and statistics do not count. Of a timestamp, its age does, up to the timeout. */
   Object whatCounts(String field, Object value) {
     return switch (field) {
+      case "config", "brokers", "initialGroupMembers" -> null;
       case "takeSnapshotCount", "installSnapshotCount", "terminalReport" -> null;
       case "nowTimestamp", "dueTimestamp", "responseTimestamp", "lastLeaderHeartbeatTimestamp" ->
           Math.min(nowTimestamp - (long) value, TIMEOUT_SECS * 1000);

@@ -1,6 +1,11 @@
 //! The trace of a search of a user's own replica. Its first line is a [`Header`], and each further
 //! line is a [`Step`]. It holds what the replica has shown, so it can be read without the program.
 
+mod action;
+mod finding;
+mod view;
+mod wants;
+
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -9,167 +14,16 @@ use serde_json::Value;
 use crate::action::Node;
 use crate::usage::plain_text;
 use crate::{is_default, json};
+pub use action::Action;
+pub use finding::{Finding, Goal};
+pub use view::{Ack, Applied, Entry, Metadata, Served, Status, View};
+pub use wants::{Operation, Size, Wants};
 
 /// The version of this format. A trace of an earlier version is also one of this version.
 pub const FORMAT: u8 = 2;
 
 /// The most brokers of a cluster.
 pub const MOST_BROKERS: usize = 5;
-
-/// What a replica asks of the world, beyond restarts and cut links.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(default)]
-#[expect(clippy::struct_excessive_bools, reason = "each is chosen by itself")]
-pub struct Wants {
-    /// Whether a controller elects the leader and keeps the ISR. If not, the replica runs its own
-    /// elections, and gets no metadata and no lag checks.
-    pub controller: bool,
-    /// The names of its timers. Each may fire on any broker at any time.
-    pub timers: Vec<String>,
-    /// Whether a broker can lose power, and with it whatever it has not flushed.
-    pub power_losses: bool,
-    /// Whether the messages of one connection can overtake each other.
-    pub reordering: bool,
-    /// Whether a message can arrive twice.
-    pub duplicates: bool,
-}
-
-impl Default for Wants {
-    fn default() -> Self {
-        Self {
-            controller: true,
-            timers: Vec::new(),
-            power_losses: false,
-            reordering: false,
-            duplicates: false,
-        }
-    }
-}
-
-/// The bounds of a search.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct Size {
-    /// How many brokers there are.
-    pub brokers: Node,
-    /// How many records are written.
-    pub records: u8,
-    /// How many failures happen, of all kinds together.
-    pub failures: u8,
-    /// How often a timer fires and changes something.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub timers: u16,
-}
-
-/// The controller's word.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
-pub struct Metadata {
-    /// The broker that leads.
-    pub leader: Node,
-    /// The leader epoch, which rises with each election.
-    pub epoch: u8,
-    /// The in-sync replicas, ascending.
-    pub isr: Vec<Node>,
-    /// This rises with each change.
-    pub version: u8,
-}
-
-/// What a broker shows of itself.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
-pub struct View {
-    /// The record at each offset of its log. An entry that is no record is 0.
-    pub log: Vec<u8>,
-    /// The epoch of each entry, or nothing if the replica does not show them.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub epochs: Vec<u64>,
-    /// How many of those entries it holds to be committed.
-    pub hw: u64,
-    /// The epoch in which it believes that it leads.
-    pub leads: Option<u64>,
-}
-
-/// An entry of a log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Entry {
-    /// Its record, or 0 if it has none.
-    pub record: u8,
-    /// Its epoch, if the replica shows that.
-    pub epoch: Option<u64>,
-}
-
-/// An acknowledgement to the producer.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
-)]
-#[serde(deny_unknown_fields)]
-pub struct Ack {
-    /// The record, counted from 1.
-    pub record: u8,
-    /// Its offset, counted from 0.
-    pub offset: u64,
-}
-
-/// What the world does in a step.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
-#[expect(missing_docs, reason = "each variant explains its fields")]
-pub enum Action {
-    /// The broker gets the metadata that is `behind` versions older than the newest.
-    Metadata { broker: Node, behind: u8 },
-    /// The message at this place of a link arrives. The first place is 0.
-    Deliver { from: Node, to: Node, place: u8 },
-    /// The broker sees that its connection to the peer has broken.
-    Notice { broker: Node, peer: Node },
-    /// The producer writes the next record to the broker.
-    Produce { broker: Node },
-    /// A timer fires. It is given by its index in the greeting.
-    Timer { broker: Node, timer: u8 },
-    /// The controller accepts a proposal. Bit 0 of `isr` stands for broker 1.
-    ChangeIsr { isr: u8 },
-    /// The leader finds the follower too slow.
-    CheckLag { leader: Node, follower: Node },
-    /// The message at this place of a link arrives, and stays on the link too.
-    Duplicate { from: Node, to: Node, place: u8 },
-    /// The connection between two brokers breaks.
-    Cut { one: Node, other: Node },
-    /// The controller elects a leader, and may drop the old one from the ISR.
-    Elect { leader: Node, drops_old: bool },
-    /// The broker dies and starts again. If it was the controller's leader, there is an election.
-    Restart { broker: Node, elects: Option<Node> },
-    /// Like a restart, but the broker loses what it has not flushed, and its place in the ISR.
-    PowerLoss { broker: Node, elects: Option<Node> },
-}
-
-/// What is wrong at the end of a trace.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
-#[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
-#[expect(missing_docs, reason = "each variant explains its fields")]
-pub enum Finding {
-    /// The leader of the newest epoch lacks a record that was acknowledged at this offset.
-    Loss { leader: Node, record: u8, offset: u64 },
-    /// Some broker has held the entry at this offset to be committed. This one lacks it, although
-    /// it leads the newest epoch, or holds that offset to be committed too.
-    LostCommit { broker: Node, offset: u64 },
-    /// Two logs differ at an offset below both their high watermarks.
-    Divergence { one: Node, other: Node, offset: u64 },
-    /// Two brokers have led one epoch.
-    TwoLeaders { one: Node, other: Node, epoch: u64 },
-    /// A broker holds or acknowledges a record that nobody has written.
-    Invention { broker: Node, record: u8 },
-    /// One write is committed or acknowledged at two offsets.
-    Repetition { record: u8, first: u64, second: u64 },
-    /// A leader's high watermark has fallen within its reign.
-    FallingHw { leader: Node, from: u64, to: u64 },
-    /// The program has died in a step of this broker.
-    Death { broker: Node, how: String },
-    /// One of the user's invariants is violated.
-    Invariant { name: String, expression: String },
-    /// No write is acknowledged after this many steps, whatever timers fire. The further steps are
-    /// one attempt.
-    Stall { after: usize },
-    /// No attempt has got a write acknowledged after this many steps, but a longer one might.
-    Undecided { after: usize },
-}
 
 /// The first line of a trace.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -228,12 +82,24 @@ pub struct Step {
     /// The metadata that arrives.
     #[serde(default, skip_serializing_if = "is_default")]
     pub metadata: Option<Metadata>,
+    /// The read that arrives.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub read: Option<u8>,
+    /// How often the timer fires, if that is more than once.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ticks: Option<u16>,
     /// The messages that the step sends.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sent: Vec<Sent>,
     /// Its acknowledgements.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ack: Vec<Ack>,
+    /// The reads that it answers.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub served: Vec<Served>,
+    /// If the broker dies within the step and starts again: how many writes it has completed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub crash: Option<u8>,
     /// The ISR that it proposes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub proposes: Option<Vec<Node>>,
@@ -248,126 +114,6 @@ pub struct Trace {
     pub header: Header,
     /// The steps, of which the first is step 1.
     pub steps: Vec<Step>,
-}
-
-impl Size {
-    /// A size with enough timers for an election or a heartbeat after each write and failure.
-    pub fn of(brokers: Node, records: u8, failures: u8) -> Self {
-        let timers = u16::from(records) + u16::from(failures) + 2;
-        Self { brokers, records, failures, timers }
-    }
-}
-
-impl View {
-    /// The entry at an offset.
-    #[inline]
-    pub fn entry(&self, offset: u64) -> Option<Entry> {
-        let index = usize::try_from(offset).ok()?;
-        Some(Entry { record: *self.log.get(index)?, epoch: self.epochs.get(index).copied() })
-    }
-
-    /// Whether the log has this record at its offset.
-    #[inline]
-    pub fn has(&self, ack: Ack) -> bool {
-        self.entry(ack.offset).is_some_and(|entry| entry.record == ack.record)
-    }
-
-    /// All entries of the log.
-    #[inline]
-    pub fn entries(&self) -> impl Iterator<Item = Entry> {
-        (0..).map_while(|offset| self.entry(offset))
-    }
-
-    /// How many entries of the log are below the high watermark.
-    #[inline]
-    pub fn committed(&self) -> usize {
-        self.hw.min(self.log.len() as u64) as usize
-    }
-
-    /// How many of these entries the log begins with.
-    #[inline]
-    pub fn shared(&self, entries: impl Iterator<Item = Entry>) -> usize {
-        self.entries().zip(entries).take_while(|(own, other)| own == other).count()
-    }
-}
-
-impl Action {
-    /// Whether the step counts as a failure.
-    #[inline]
-    pub fn is_failure(self) -> bool {
-        matches!(
-            self,
-            Self::CheckLag { .. }
-                | Self::Duplicate { .. }
-                | Self::Cut { .. }
-                | Self::Elect { .. }
-                | Self::Restart { .. }
-                | Self::PowerLoss { .. }
-        )
-    }
-
-    /// The broker whose code runs in the step.
-    #[inline]
-    pub fn broker(self) -> Option<Node> {
-        match self {
-            Self::Metadata { broker, .. }
-            | Self::Deliver { to: broker, .. }
-            | Self::Notice { broker, .. }
-            | Self::Produce { broker }
-            | Self::Timer { broker, .. }
-            | Self::CheckLag { leader: broker, .. }
-            | Self::Duplicate { to: broker, .. }
-            | Self::Restart { broker, .. }
-            | Self::PowerLoss { broker, .. } => Some(broker),
-            Self::ChangeIsr { .. } | Self::Cut { .. } | Self::Elect { .. } => None,
-        }
-    }
-
-    /// Every broker that the action names.
-    fn brokers(self) -> Vec<Node> {
-        let others = match self {
-            Self::Deliver { from: other, .. }
-            | Self::Duplicate { from: other, .. }
-            | Self::Notice { peer: other, .. }
-            | Self::CheckLag { follower: other, .. }
-            | Self::Elect { leader: other, .. } => vec![other],
-            Self::Cut { one, other } => vec![one, other],
-            Self::Restart { elects, .. } | Self::PowerLoss { elects, .. } => Vec::from_iter(elects),
-            _ => Vec::new(),
-        };
-        others.into_iter().chain(self.broker()).collect()
-    }
-}
-
-impl Finding {
-    /// The properties that every search checks.
-    pub const PROPERTIES: [&str; 9] = [
-        "acknowledged-survives",
-        "committed-survives",
-        "logs-agree",
-        "one-leader-an-epoch",
-        "only-written-records",
-        "one-offset-a-write",
-        "hw-never-falls",
-        "keeps-running",
-        "acknowledges-again",
-    ];
-
-    /// The name of the property that fails.
-    pub fn property(&self) -> &str {
-        match self {
-            Self::Loss { .. } => "acknowledged-survives",
-            Self::LostCommit { .. } => "committed-survives",
-            Self::Divergence { .. } => "logs-agree",
-            Self::TwoLeaders { .. } => "one-leader-an-epoch",
-            Self::Invention { .. } => "only-written-records",
-            Self::Repetition { .. } => "one-offset-a-write",
-            Self::FallingHw { .. } => "hw-never-falls",
-            Self::Death { .. } => "keeps-running",
-            Self::Invariant { name, .. } => name,
-            Self::Stall { .. } | Self::Undecided { .. } => "acknowledges-again",
-        }
-    }
 }
 
 impl Trace {
@@ -430,11 +176,27 @@ impl Trace {
         self.after(self.steps.len())
     }
 
-    /// The first step after which a broker holds this offset to be committed, with that broker and
-    /// its entry.
-    pub fn first_commit(&self, offset: u64) -> Option<(usize, Node, Entry)> {
+    /// The first step after which a broker holds this offset to be committed, or has served it to a
+    /// read. With it come that broker and its entry, unless only snapshots have had that.
+    pub fn first_commit(&self, offset: u64) -> Option<(usize, Node, Option<Entry>)> {
+        let commits = self.views().filter_map(|(step, broker, view)| {
+            let own = self.steps[..step].last().filter(|it| it.action.broker() == Some(broker));
+            let seen = own.into_iter().flat_map(|step| &step.served).map(|served| served.end);
+            let end = seen.fold(view.hw, u64::max).min(view.end());
+
+            // A leader may commit and compact in one step.
+            let before = &self.after(step.saturating_sub(1)).brokers[usize::from(broker) - 1];
+            let is_one_reign = view.leads.is_some() && view.leads == before.leads;
+            let entry = view.entry(offset).or(before.entry(offset).filter(|_| is_one_reign));
+            (offset < end).then_some((step, broker, entry))
+        });
+        commits.min_by_key(|(.., entry)| entry.is_none())
+    }
+
+    /// The first step after which a broker has applied just this many entries.
+    pub fn first_applied(&self, end: u64) -> Option<(usize, Node, &Applied)> {
         self.views().find_map(|(step, broker, view)| {
-            Some((step, broker, view.entry(offset).filter(|_| offset < view.hw)?))
+            Some((step, broker, view.status.applied.as_ref().filter(|it| it.end == end)?))
         })
     }
 
@@ -462,9 +224,11 @@ impl Trace {
                 let ack = Ack { record, offset };
                 is_acknowledged(ack) && view(leader).is_some_and(|view| !view.has(ack))
             }
-            Finding::LostCommit { broker, offset } => view(broker)
-                .zip(self.first_commit(offset))
-                .is_some_and(|(view, (.., committed))| view.entry(offset) != Some(committed)),
+            Finding::LostCommit { broker, offset } => {
+                view(broker).zip(self.first_commit(offset)).is_some_and(|(view, (.., entry))| {
+                    entry.map_or(view.end() <= offset, |entry| !view.holds(offset, entry))
+                })
+            }
             Finding::Divergence { one, other, offset } => entry(one, offset)
                 .zip(entry(other, offset))
                 .is_some_and(|(one, other)| one != other),
@@ -479,14 +243,31 @@ impl Trace {
             }
             Finding::Repetition { record, first, second } => {
                 [first, second].into_iter().all(|offset| {
+                    let entry = self.first_commit(offset).and_then(|(.., entry)| entry);
                     is_acknowledged(Ack { record, offset })
-                        || self.first_commit(offset).is_some_and(|(.., at)| at.record == record)
+                        || entry.is_some_and(|entry| entry.record == record)
                 })
             }
             Finding::FallingHw { leader, to, .. } => view(leader).is_some_and(|view| view.hw == to),
+            Finding::StaleRead { broker, read, .. } => {
+                let mut served = self.steps.last().into_iter().flat_map(|step| &step.served);
+                view(broker).is_some()
+                    && served.any(|served| served.read == read)
+                    && self.steps.iter().any(|step| step.read == Some(read))
+            }
+            Finding::EarlySnapshot { broker, offset } => {
+                view(broker).is_some_and(|view| offset < view.status.log_start)
+            }
+            Finding::WrongState { broker, end } => {
+                let now = view(broker).and_then(|view| view.status.applied.as_ref());
+                now.zip(self.first_applied(end))
+                    .is_some_and(|(now, (.., first))| now.end == end && now != first)
+            }
             Finding::Death { broker, .. } => view(broker).is_some(),
             Finding::Invariant { .. } => true,
-            Finding::Stall { after } | Finding::Undecided { after } => after <= self.steps.len(),
+            Finding::Stall { after, .. } | Finding::Undecided { after, .. } => {
+                after <= self.steps.len()
+            }
         }
     }
 }
@@ -502,12 +283,16 @@ impl Step {
     fn fits(&self, header: &Header) -> bool {
         let mut named = self.action.brokers();
         named.extend(self.sent.iter().flat_map(|sent| [sent.from, sent.to]));
-        let has_its_timer = match self.action {
-            Action::Timer { timer, .. } => usize::from(timer) < header.wants.timers.len(),
+        let has_its_name = match self.action {
+            Action::Timer { timer, .. } | Action::Ticks { timer, .. } => {
+                usize::from(timer) < header.wants.timers.len()
+            }
+            Action::Operate { action, .. } => header.wants.action(action).is_some(),
+            Action::Work { work, .. } => usize::from(work) < header.wants.work.len(),
             _ => true,
         };
 
-        has_its_timer
+        has_its_name
             && self.after.brokers.len() == header.start.brokers.len()
             && named.iter().all(|broker| (1..=header.size.brokers).contains(broker))
     }

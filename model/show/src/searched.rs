@@ -2,8 +2,10 @@
 
 mod finding;
 
+use std::collections::BTreeSet;
+
 use klog_trace::action::Node;
-use klog_trace::searched::{Action, Cluster, Entry, Metadata, Step, Trace, View};
+use klog_trace::searched::{Action, Cluster, Entry, Metadata, Served, Status, Step, Trace, View};
 use serde_json::Value;
 use textwrap::{Options, WordSplitter};
 
@@ -69,10 +71,10 @@ pub fn replicas(cluster: &Cluster) -> Vec<Replica> {
 }
 
 fn log(view: &View) -> String {
-    let hidden = view.log.len().saturating_sub(LONGEST_LOG);
-    let start = (hidden > 0).then(|| format!("({hidden} more)"));
-    let cells: Vec<String> =
-        start.into_iter().chain(view.entries().skip(hidden).map(cell)).collect();
+    let (start, hidden) = (view.status.log_start, view.log.len().saturating_sub(LONGEST_LOG));
+    let mut cells = Vec::from_iter((start > 0).then(|| format!("<{start}")));
+    cells.extend((hidden > 0).then(|| format!("({hidden} more)")));
+    cells.extend(view.entries().skip(hidden).map(|(_, entry)| cell(entry)));
     format!("[{}]", cells.join(" "))
 }
 
@@ -99,7 +101,7 @@ pub fn sentences(trace: &Trace) -> Vec<String> {
         let cause = cause(trace, step, records);
         let effects = effects(trace, index);
         let joint = if effects.is_empty() { "" } else { ", and " };
-        sentences.push(format!("{cause}{joint}{}", listed(&effects)));
+        sentences.push(format!("{cause}{joint}{}{}", listed(&effects), facts(trace, index)));
     }
 
     if let (Some(last), Some(ending)) = (sentences.last_mut(), ending(&trace.header.finding)) {
@@ -111,6 +113,7 @@ pub fn sentences(trace: &Trace) -> Vec<String> {
 /// What the world does. `records` counts the writes so far.
 fn cause(trace: &Trace, step: &Step, records: usize) -> String {
     let message = step.message.as_ref().map_or_default(message);
+    let name = name(trace, step.action);
     let election = |elects: Option<Node>| match elects {
         Some(leader) => format!(" (the controller elects b{leader})"),
         None => String::new(),
@@ -128,10 +131,20 @@ fn cause(trace: &Trace, step: &Step, records: usize) -> String {
         }
         Action::Notice { broker, peer } => format!("b{broker} sees that its link to b{peer} broke"),
         Action::Produce { broker } => format!("b{broker} gets the write v{records}"),
-        Action::Timer { broker, timer } => {
-            let name = plain(&trace.header.wants.timers[usize::from(timer)]);
-            format!("b{broker} fires its timer `{name}`")
+        Action::Timer { broker, .. } | Action::Ticks { broker, .. } => {
+            let times = step.ticks.map_or_default(|ticks| format!(" ({ticks} times)"));
+            format!("b{broker} fires its timer `{name}`{times}")
         }
+        Action::Wait => "time passes until a timer is due".to_owned(),
+        Action::Read { broker, again } => {
+            let again = if again > 0 { " again" } else { "" };
+            format!("b{broker} gets the read r{}{again}", step.read.unwrap_or(0))
+        }
+        Action::Operate { broker, peer, .. } => {
+            let peer = peer.map_or_default(|peer| format!(" b{peer}"));
+            format!("b{broker} is told to `{name}`{peer}")
+        }
+        Action::Work { broker, .. } => format!("b{broker} does its pending `{name}`"),
         Action::ChangeIsr { .. } => "the controller accepts the new ISR".to_owned(),
         Action::CheckLag { leader, follower } => format!("b{leader} finds b{follower} too slow"),
         Action::Cut { one, other } => format!("the link between b{one} and b{other} breaks"),
@@ -143,7 +156,22 @@ fn cause(trace: &Trace, step: &Step, records: usize) -> String {
         Action::PowerLoss { broker, elects } => {
             format!("b{broker} loses power{}", election(elects))
         }
+        Action::Doom { broker, .. } => format!("b{broker} is about to crash"),
+        Action::Isolate { broker } => format!("b{broker} goes down for good"),
     }
+}
+
+/// The user's name for a timer, an operator's action or a piece of work.
+pub(crate) fn name(trace: &Trace, action: Action) -> String {
+    let wants = &trace.header.wants;
+    plain(match action {
+        Action::Timer { timer, .. } | Action::Ticks { timer, .. } => {
+            &wants.timers[usize::from(timer)]
+        }
+        Action::Operate { action, .. } => wants.action(action).unwrap_or_default(),
+        Action::Work { work, .. } => &wants.work[usize::from(work)],
+        _ => "",
+    })
 }
 
 fn metadata(Metadata { leader, epoch, isr, .. }: &Metadata) -> String {
@@ -166,12 +194,30 @@ fn effects(trace: &Trace, index: usize) -> Vec<String> {
         effects.push(format!("leads e{epoch}"));
     }
 
-    let truncated = &before.log[after.shared(before.entries())..];
-    let records: Vec<u8> = truncated.iter().copied().filter(|record| *record != 0).collect();
+    if let Some(kept) = step.crash {
+        let receivers: BTreeSet<Node> = step.sent.iter().map(|sent| sent.to).collect();
+        if !receivers.is_empty() {
+            effects.push(format!("sends to {}", brokers(&Vec::from_iter(receivers))));
+        }
+        effects.push(format!("CRASHES before write {} of that step", u16::from(kept) + 1));
+    }
+
+    let kept = after.shared(before);
+    let truncated = before.entries().filter(|(offset, _)| *offset >= kept);
+    let records: Vec<u8> = truncated.map(|(_, it)| it.record).filter(|it| *it != 0).collect();
     if !records.is_empty() {
         effects.push(format!("TRUNCATES {}", values(&records)));
-    } else if !truncated.is_empty() {
+    } else if kept < before.end() {
         effects.push("TRUNCATES its log".to_owned());
+    }
+
+    let start = after.status.log_start;
+    if start > before.status.log_start {
+        let verb = if start > before.end() { "installs" } else { "has" };
+        effects.push(format!("{verb} a snapshot below offset {start}"));
+    }
+    if members(after) != members(before) {
+        effects.push(format!("knows {}", members(after)));
     }
 
     if let Some(isr) = &step.proposes {
@@ -181,10 +227,44 @@ fn effects(trace: &Trace, index: usize) -> Vec<String> {
         let records: Vec<u8> = step.ack.iter().map(|ack| ack.record).collect();
         effects.push(format!("ACKNOWLEDGES {}", values(&records)));
     }
+    for Served { read, end } in &step.served {
+        effects.push(format!("SERVES r{read} with {}", entries(*end)));
+    }
     effects
 }
 
-/// A message on one short line of ASCII. A field that names its kind comes first.
+fn entries(count: u64) -> String {
+    format!("{count} {}", if count == 1 { "entry" } else { "entries" })
+}
+
+fn members(view: &View) -> String {
+    let Status { voters, outgoing, learners, witnesses, .. } = &view.status;
+    let voters = voters.as_ref().unwrap_or(const { &Vec::new() });
+    let groups = [
+        ("voters", voters),
+        ("outgoing", outgoing),
+        ("learners", learners),
+        ("witnesses", witnesses),
+    ];
+    let told = groups.into_iter().filter(|(_, ids)| !ids.is_empty()).map(|(name, ids)| {
+        format!("{name} {}", ids.iter().map(|id| format!("b{id}")).collect::<Vec<_>>().join(" "))
+    });
+    let text = told.collect::<Vec<_>>().join(", ");
+    if text.is_empty() { "no members".to_owned() } else { text }
+}
+
+/// The user's own facts that the step with this index changes.
+fn facts(trace: &Trace, index: usize) -> String {
+    let Some(broker) = trace.steps[index].action.broker() else { return String::new() };
+    let [old, new] = [index, index + 1].map(|steps| &view(trace.after(steps), broker).status.facts);
+    let changes = new.iter().filter(|(name, value)| old.get(*name) != Some(value));
+    let told: Vec<String> =
+        changes.map(|(name, value)| format!("{}={}", plain(name), message(value))).collect();
+    if told.is_empty() { String::new() } else { format!(" [{}]", told.join(" ")) }
+}
+
+/// A message on one short line of ASCII. A field that names its kind comes first, and those
+/// whose names begin with `_` are left out.
 pub fn message(body: &Value) -> String {
     let text = plain(&unquoted(body));
     match text.get(..MESSAGE_WIDTH) {
@@ -205,6 +285,7 @@ fn unquoted(value: &Value) -> String {
         }
         Value::Object(fields) => {
             let mut fields = fields.clone();
+            fields.retain(|name, _| !name.starts_with('_'));
             let kind = ["kind", "type"].into_iter().find_map(|name| fields.remove(name));
             let field = |(name, value)| format!("{name}={}", unquoted(value));
             let fields: Vec<String> = fields.iter().map(field).collect();

@@ -10,7 +10,6 @@ mod by_stateright;
 mod rest;
 
 use std::ops::ControlFlow::{self, Break, Continue};
-use std::ops::Range;
 use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -22,7 +21,7 @@ use levelwise::{Bound, Goal, Limits, Options, Progress, Sink, Space, search_with
 use crate::judge::Judge;
 use crate::oracle::Halted;
 use crate::reach::Reach;
-use crate::recovery::{Outcome, recovery};
+use crate::recovery::Sought;
 use crate::script::{Setting, Way};
 use crate::world::{Image, Refusal, State, World};
 use rest::is_at_rest;
@@ -34,8 +33,11 @@ const STALL: usize = 1;
 /// A loss says more than a stall, so a search with a stall goes on to this many states.
 const STATES_AFTER_A_STALL: u64 = 2_000_000;
 
-/// The most words of a row: the brokers, the links, four more, and the sleep set.
-const ROW: usize = MOST_BROKERS * (MOST_BROKERS + 2) + 5;
+/// The most words of a row: the brokers, the links, four more, the extras, and the sleep set.
+const ROW: usize = MOST_BROKERS * (MOST_BROKERS + 2) + 5 + EXTRAS;
+
+/// The words for reads, actions, a clock and crashes within a step, if the replica wants any.
+const EXTRAS: usize = 3;
 
 pub struct Exhausted {
     pub states: u64,
@@ -58,7 +60,6 @@ impl Exhausted {
 pub struct Cluster {
     pub setting: Setting,
     pub start: State,
-    pub seeks_stalls: bool,
 }
 
 impl Cluster {
@@ -76,7 +77,9 @@ impl Cluster {
             let path = outcome.path(&search, outcome.goals[goal].1?);
             Some(path.expect("every answer on the path is known").into_actions())
         };
-        let way = path_to(VIOLATION).map(Way::Violation).or_else(|| path_to(STALL).map(Way::Stall));
+        let way = path_to(VIOLATION)
+            .map(Way::Violation)
+            .or_else(|| path_to(STALL).map(|path| Way::Stall(path, None)));
         Exhausted {
             states: outcome.unique,
             bound: self.halted().or(outcome.bound()),
@@ -108,7 +111,19 @@ impl Cluster {
             row[end + 1..][..=MOST_BROKERS].copy_from_slice(&state.links[index]);
             end += brokers + 2;
         }
+
+        if self.has_extras() {
+            let (doomed, kept) = state.doom.unwrap_or_default();
+            let small = u32::from_le_bytes([state.reads, doomed, kept, 0]);
+            row[end..][..EXTRAS].copy_from_slice(&[small, state.actions, state.clock]);
+            end += EXTRAS;
+        }
         end
+    }
+
+    fn has_extras(&self) -> bool {
+        let wants = &self.setting.oracle.wants;
+        wants.reads || wants.clock || wants.writes > 0 || !wants.actions.is_empty()
     }
 
     /// Returns the state and its sleep set.
@@ -126,9 +141,14 @@ impl Cluster {
             ..State::default()
         };
 
-        for (index, words) in row[4..].chunks_exact(brokers + 2).enumerate() {
+        for (index, words) in row[4..].chunks_exact(brokers + 2).take(brokers).enumerate() {
             state.brokers[index] = words[0];
             state.links[index] = std::array::from_fn(|from| *words.get(1 + from).unwrap_or(&0));
+        }
+        if let [small, actions, clock, _] = row[4 + brokers * (brokers + 2)..] {
+            let [reads, doomed, kept, _] = small.to_le_bytes();
+            let doom = (doomed != 0).then_some((doomed, kept));
+            state = State { reads, actions, clock, doom, ..state };
         }
         (state, row[row.len() - 1])
     }
@@ -139,8 +159,12 @@ fn bit(from: Node, to: Node) -> u32 {
     1 << ((to - 1) * (MOST_BROKERS as Node + 1) + from)
 }
 
-fn is_stalled(world: &mut World<'_>, state: &State) -> Result<bool, Halted> {
-    Ok(is_at_rest(world, state)? && recovery(world, state)?.outcome != Outcome::Recovered)
+fn is_stalled(world: &mut World<'_>, state: &State, sought: Sought) -> Result<bool, Halted> {
+    if sought == Sought::NONE || !is_at_rest(world, state)? {
+        return Ok(false);
+    }
+    let goals = sought.goals(world, state);
+    Ok(sought.first_miss(world, state, &goals)?.is_some())
 }
 
 struct Search<'a> {
@@ -209,7 +233,8 @@ impl<'a> Space for Search<'a> {
     }
 
     fn announce(&self, worker: &mut Worker<'a>, row: &[u32]) {
-        for words in row[4..].chunks_exact(usize::from(worker.world.size.brokers) + 2) {
+        let brokers = usize::from(worker.world.size.brokers);
+        for words in row[4..].chunks_exact(brokers + 2).take(brokers) {
             worker.world.expect(words[0]);
         }
     }
@@ -242,10 +267,8 @@ impl Search<'_> {
             }
             return Break(());
         }
-        if is_open(STALL)
-            && self.cluster.seeks_stalls
-            && matches!(is_stalled(&mut worker.world, state), Ok(true))
-        {
+        let sought = self.cluster.setting.sought;
+        if is_open(STALL) && matches!(is_stalled(&mut worker.world, state, sought), Ok(true)) {
             sink.hit(STALL);
         }
         Continue(())
@@ -258,8 +281,8 @@ impl Search<'_> {
         mut asleep: u32,
         sink: &mut impl Sink<Action>,
     ) -> Result<(), Halted> {
-        // An invariant about steps needs every step.
-        let reduces = !worker.reads_steps;
+        // An invariant about steps needs every step, and a crash affects every broker.
+        let reduces = !worker.reads_steps && state.doom.is_none();
 
         for to in worker.world.ids() {
             for from in 0..=worker.world.size.brokers {
@@ -272,11 +295,13 @@ impl Search<'_> {
                     asleep |= bit(from, to);
                 }
             }
+            worker.world.chores(state, to, &mut |action| worker.actions.push(action));
             worker.world.initiatives(state, to, &mut |action| worker.actions.push(action));
             self.emit(worker, state, asleep, sink)?;
         }
 
         // These can affect every broker, so they wake all links.
+        worker.world.pauses(state, &mut |action| worker.actions.push(action));
         worker.world.acceptances(state, &mut |action| worker.actions.push(action));
         worker.world.failures(state, &mut |action| worker.actions.push(action));
         self.emit(worker, state, 0, sink).map(drop)
@@ -307,7 +332,7 @@ impl Search<'_> {
 
             let mut row = [0; ROW];
             let end = self.cluster.pack(&after, &mut row);
-            row[end] = still_asleep(asleep, action, state, &after, world.ids());
+            row[end] = still_asleep(asleep, action, state, &after, world);
             sink.step(0, of_words(&row[..end], 0), &row[..=end], || action);
 
             if *reads_steps
@@ -322,17 +347,20 @@ impl Search<'_> {
     }
 }
 
-/// A broker's step wakes the links into it, and those on which it has sent.
+/// A broker's step wakes the links into it, and those on which it has sent. What a read must see,
+/// and when a timer is due, depend on every broker.
 fn still_asleep(
     mut asleep: u32,
     action: Action,
     before: &State,
     after: &State,
-    brokers: Range<Node>,
+    world: &World<'_>,
 ) -> u32 {
-    let Some(broker) = action.broker().filter(|_| asleep != 0) else { return 0 };
+    let is_global =
+        matches!(action, Action::Read { .. }) || action.is_timer() && world.oracle.wants.clock;
+    let Some(broker) = action.broker().filter(|_| asleep != 0 && !is_global) else { return 0 };
     asleep &= !(bit(0, broker) * ((1 << (MOST_BROKERS + 1)) - 1));
-    for to in brokers {
+    for to in world.ids() {
         if before.link(broker, to) != after.link(broker, to) {
             asleep &= !bit(broker, to);
         }

@@ -23,6 +23,7 @@ use crate::oracle::{Halted, Oracle};
 use crate::plan::{Engine, Plan};
 use crate::program::{Halt, Subject, Watch};
 use crate::reach::Reach;
+use crate::recovery::Sought;
 use crate::report::Run;
 use crate::script::{Setting, Way};
 use crate::walks::Walker;
@@ -83,9 +84,9 @@ pub struct Done {
 pub struct Search<'a> {
     pub plan: &'a Plan,
     pub subject: &'a Subject,
-    pub seeks_stalls: bool,
-    /// See [`Walker::ticks`].
-    pub ticks: usize,
+    pub sought: Sought,
+    /// See [`World::ticks`](crate::world::World::ticks).
+    pub ticks: u16,
 }
 
 /// What the threads share.
@@ -210,7 +211,8 @@ impl Search<'_> {
     pub fn setting(self, size: Size, watch: Watch) -> Result<Setting, Halt> {
         let oracle = Arc::new(Oracle::start(self.subject, size.brokers, watch)?);
         let invariants = self.plan.invariants.clone();
-        Ok(Setting { oracle, size, is_kind: self.plan.is_kind, invariants }.sized(size))
+        let Self { sought, ticks, plan: &Plan { is_kind, .. }, .. } = self;
+        Ok(Setting { oracle, size, is_kind, invariants, sought, ticks }.sized(size))
     }
 
     fn take_job(
@@ -260,8 +262,6 @@ impl Search<'_> {
     ) -> Result<Option<Way>, Halted> {
         let started = Instant::now();
         let mut walker = Walker::new(setting, Random::new(self.plan.seed, stream))?;
-        walker.seeks_stalls = self.seeks_stalls;
-        walker.ticks = self.ticks;
         walker.longest = self.plan.limits.depth.map_or(usize::MAX, |depth| depth as usize - 1);
 
         let mut found = Ok(None);
@@ -277,7 +277,14 @@ impl Search<'_> {
             inputs: Some(setting.oracle.inputs_taken()),
             ..Run::new(setting.size, "walked", started)
         });
-        Ok(found?.or(walker.stall))
+        match found {
+            Err(Halted)
+                if setting.oracle.halt() == Some(Halt::Stopped) && walker.stall.is_some() =>
+            {
+                Ok(walker.stall)
+            }
+            found => Ok(found?.or(walker.stall)),
+        }
     }
 
     /// Searches one size. The end of the oracle's work is a [`Bound::Interruption`].
@@ -294,7 +301,7 @@ impl Search<'_> {
             Err(Halt::Work) => return Ok(Exhausted::before_the_start()),
             start => start?,
         };
-        let cluster = Cluster { setting: setting.clone(), start, seeks_stalls: self.seeks_stalls };
+        let cluster = Cluster { setting: setting.clone(), start };
 
         // The oracle watches the clock and the user.
         let limits = Limits { deadline: None, interrupted: Arc::default(), ..limits.clone() };
@@ -337,7 +344,7 @@ impl Done {
 fn announcement(way: &Way) -> String {
     let what = match way {
         Way::Violation(_) => "a violation",
-        Way::Stall(_) => "a state that may be stalled",
+        Way::Stall(..) => "a state that may be stalled",
     };
     format!("found {what} after {}; shortening it", counted(way.path().len() as u64, "steps"))
 }

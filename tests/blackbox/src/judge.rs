@@ -10,7 +10,7 @@ use rustc_hash::FxHashMap;
 
 use crate::world::{State, World};
 pub use invariants::require_shown;
-use invariants::{as_the_model_shows_it, fits};
+use invariants::{as_the_model_shows_it, misfit};
 
 pub struct Judge<'a> {
     invariants: &'a [Invariant],
@@ -57,12 +57,8 @@ impl<'a> Judge<'a> {
         let key = (before.map_or(0, |before| self.hash(world, before)), self.hash(world, state));
 
         let violated = self.violated.entry(key).or_insert_with(|| {
-            if let Some(invariant) = self.invariants.iter().find(|it| !fits(it, world, state)) {
-                let name = invariant.name();
-                world.oracle.fail(&format!(
-                    "shows an epoch or an offset above 255, which the invariant {name} cannot \
-                     read; leave that out, or show smaller numbers"
-                ));
+            if let Some(problem) = self.invariants.iter().find_map(|it| misfit(it, world, state)) {
+                world.oracle.fail(&problem);
                 return None;
             }
             let before = before.map(|before| as_the_model_shows_it(world, before));
@@ -118,13 +114,12 @@ fn loss(world: &World<'_>, state: &State, leader: Node) -> Option<Finding> {
 fn lost_commit(world: &World<'_>, state: &State, broker: Node) -> Option<Finding> {
     let (history, view) = (world.history(state), world.view(state, broker));
     let owed = if world.is_leader(state, broker) { history.owed } else { 0 };
-    let needed = &history.committed[..view.committed().max(owed)];
-    let kept = view.shared(needed.iter().copied());
-    let (lost, offset) = (*needed.get(kept)?, kept as u64);
+    let offset = history.first_gap(view, view.committed().max(owed))?;
 
     let shows_it = |other: &Node| {
         let other = world.view(state, *other);
-        kept < view.committed().min(other.committed()) && other.entry(offset) == Some(lost)
+        offset < view.committed().min(other.committed())
+            && other.entry(offset).is_some_and(|entry| history.committed.contains(&(offset, entry)))
     };
     Some(match world.ids().find(shows_it) {
         Some(other) => {

@@ -18,6 +18,7 @@
 //! | `history.rs`, `reach.rs` | remember what was committed, and count what has happened |
 //! | `oracle.rs` | keeps the answers |
 //! | `exec.rs`, `replica.rs` | put a question to a program, or to a Rust type |
+//! | `origins.rs` | finds the inputs that rebuild a state |
 
 pub mod exec;
 mod exhaust;
@@ -25,6 +26,7 @@ mod history;
 mod jobs;
 mod judge;
 mod oracle;
+mod origins;
 mod plan;
 mod program;
 mod reach;
@@ -36,14 +38,18 @@ mod script;
 mod walks;
 mod world;
 
+use std::hash::Hash;
+
 pub use jobs::News;
 pub use klog_show::predicate::Invariant;
-pub use klog_trace::searched::{Finding, Metadata, Size, Trace, Wants};
+pub use klog_trace::searched::{
+    Applied, Finding, Goal, Metadata, Operation, Served, Size, Status, Trace, Wants,
+};
 pub use plan::{Engine, Plan};
-pub use program::{Input, Letter, Proposal, Subject};
+pub use program::{Call, Input, Letter, Proposal, Subject};
 pub use reach::Reach;
 pub use replay::{Replayed, replay};
-pub use replica::{Ack, Output, Replica, View};
+pub use replica::{Ack, Output, Replica, View, step};
 pub use report::{Report, Run, Verdict, told};
 
 /// Explores every state of this size. `new` creates the broker with a given id.
@@ -52,13 +58,9 @@ pub use report::{Report, Run, Verdict, told};
 ///
 /// With the explanation, unless the search passes.
 #[track_caller]
-pub fn assert_safe<R: Replica<N>, N: Into<u64> + 'static>(
+pub fn assert_safe<R: Replica<N> + Clone + Hash, N: Into<u64> + 'static>(
     new: impl Fn(u8) -> R + Send + Sync + 'static,
     size: Size,
 ) {
-    let plan = Plan { size: Some(size), ..Plan::default() };
-    match plan.search(&Subject::of(new), &|_| {}) {
-        Ok(report) => assert!(report.verdict == Verdict::Passed, "\n{}", report.text(100)),
-        Err(error) => panic!("{error}"),
-    }
+    Plan { size: Some(size), ..Plan::default() }.assert_safe(&Subject::of(new));
 }

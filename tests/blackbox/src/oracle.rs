@@ -1,22 +1,24 @@
 //! Puts each question to the program once, and keeps the answer. Brokers' states, inputs, outputs
 //! and queues are known by their numbers from here on.
 
+mod answer;
+
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use klog_launch::pipe::shortened;
 use klog_trace::action::Node;
-use klog_trace::searched::{Ack, Finding, View, Wants};
+use klog_trace::searched::{Finding, View, Wants};
 use levelwise::intern::Interner;
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value;
 use smallvec::SmallVec;
 
 use crate::history::History;
-use crate::program::{
-    Answer, Halt, Input, Print, Program, Proposal, Subject, Trouble, UNBORN, Watch, broken,
-};
-use crate::world::FLOOD;
+use crate::program::{Given, Halt, Input, Program, Subject, Trouble, UNBORN, Watch, broken};
+use crate::world::Clock;
+use answer::fault_in_wants;
+pub use answer::{Broker, Deeds, LARGEST_MAX};
 
 /// *Work* is counted in steps whose answers are known. Each input that the program takes counts as
 /// this many.
@@ -29,34 +31,6 @@ const DEATH: u64 = 300 * INPUT;
 /// inputs at first, and then one in [`AUDIT_SHARE`].
 const AUDITED_AT_FIRST: u64 = 100;
 const AUDIT_SHARE: u64 = 32;
-
-/// A broker in one of its states.
-#[derive(Clone, PartialEq, Hash)]
-pub struct Broker {
-    pub id: Node,
-    state: Print,
-    /// Brokers share equal views, of which there are few.
-    pub view: Arc<View>,
-    /// The highest record in its log, or in the acknowledgements of its last step.
-    pub last_record: u8,
-    /// What was wrong with its last step, whatever the other brokers do.
-    pub finding: Option<Arc<Finding>>,
-}
-
-/// What a broker does in a step. Its messages are the inputs of their receivers.
-#[derive(Default, PartialEq, Hash)]
-#[expect(clippy::struct_excessive_bools, reason = "a step can do any of these")]
-pub struct Deeds {
-    pub send: SmallVec<(Node, u32), 4>,
-    pub ack: Vec<Ack>,
-    pub propose: Option<Proposal>,
-    /// Whether the input has had any effect.
-    pub is_change: bool,
-    pub takes_the_lead: bool,
-    /// Whether it shows further entries as committed, or acknowledges one.
-    pub commits: bool,
-    pub truncates: bool,
-}
 
 /// The numbers of a [`Broker`] and of its [`Deeds`].
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -74,12 +48,14 @@ pub struct Oracle {
     /// The size of the program's cluster.
     count: Node,
     pub brokers: Interner<Broker>,
-    pub inputs: Interner<Input<Print>>,
+    pub inputs: Interner<Given>,
     pub deeds: Interner<Deeds>,
     /// Number 0 is the empty queue.
     pub queues: Interner<SmallVec<u32, 4>>,
     /// Number 0 is the empty history.
     pub histories: Interner<History>,
+    /// Number 0 has no timer set.
+    pub clocks: Interner<Clock>,
     program: Box<dyn Program>,
     watch: Watch,
     work: AtomicU64,
@@ -112,6 +88,7 @@ impl Oracle {
             deeds: Interner::new(2),
             queues: Interner::new(3),
             histories: Interner::new(4),
+            clocks: Interner::new(5),
             program,
             watch,
             work: 0.into(),
@@ -121,7 +98,8 @@ impl Oracle {
         };
         oracle.queues.intern(SmallVec::new());
         oracle.histories.intern(History::default());
-        Ok(oracle)
+        oracle.clocks.intern(Clock::default());
+        fault_in_wants(&oracle.wants).map_or(Ok(oracle), |it| Err(Halt::Broken(broken(&it))))
     }
 
     /// Lets other oracles use its processes.
@@ -137,14 +115,13 @@ impl Oracle {
 
     /// The number of a broker that has had no input.
     pub fn unborn(&self, id: Node) -> u32 {
-        let view = Arc::default();
-        self.brokers.intern(Broker { id, state: UNBORN, view, last_record: 0, finding: None })
+        self.brokers.intern(Broker { id, state: UNBORN, ..Broker::default() })
     }
 
     /// The message of an input, if it has one.
     pub fn body(&self, input: u32) -> Option<Value> {
-        match self.inputs.get(input).value {
-            Input::Message { body, .. } => Some(self.program.body(body)),
+        match self.inputs.get(input).value.input()? {
+            Input::Message { body, .. } => Some(self.program.body(*body)),
             _ => None,
         }
     }
@@ -169,6 +146,11 @@ impl Oracle {
     /// How many inputs the program has taken.
     pub fn inputs_taken(&self) -> u64 {
         self.notes().inputs
+    }
+
+    /// How much further work is allowed.
+    pub fn allowed(&self) -> u64 {
+        self.most_work.load(Relaxed).saturating_sub(self.work())
     }
 
     /// Allows this much further work.
@@ -255,9 +237,10 @@ impl Oracle {
         }
 
         let [said, says] = [first, second].map(|effect| {
-            let Deeds { send, ack, propose, .. } = &self.deeds.get(effect.deeds).value;
+            let Deeds { send, ack, propose, served, set, writes, .. } =
+                &self.deeds.get(effect.deeds).value;
             let send: Vec<_> = send.iter().map(|&(to, input)| (to, self.body(input))).collect();
-            (send, ack, propose)
+            (send, ack, propose, served, set, writes)
         });
         let has_one_state =
             one.state == other.state || self.program.are_shuffled(one.state, other.state);
@@ -282,7 +265,10 @@ impl Oracle {
         let given = &self.inputs.get(input).value;
 
         let (after, deeds, inputs) = match self.program.take(before.id, before.state, given) {
-            Ok(answer) => {
+            Ok(mut answer) => {
+                if given.crash.is_some() {
+                    answer.view = View::clone(&before.view);
+                }
                 if let Some(problem) = self.fault_in(&answer) {
                     let question = self.spelled(broker, input);
                     return Err(self.fail(&format!("{problem}, after {question}")));
@@ -293,7 +279,11 @@ impl Oracle {
             Err(Trouble::Died(how)) => {
                 self.spend(DEATH);
                 let finding = Some(Finding::Death { broker: before.id, how }.into());
-                (Broker { finding, ..before.clone() }, Deeds::default(), 1)
+                (
+                    Broker { finding, ..before.clone() },
+                    Deeds { is_shown: true, is_change: true, ..Deeds::default() },
+                    1,
+                )
             }
             Err(Trouble::Halt(halt)) => return Err(self.stop(halt)),
         };
@@ -303,77 +293,9 @@ impl Oracle {
         Ok((Effect { broker: self.brokers.intern(after), deeds: self.deeds.intern(deeds) }, inputs))
     }
 
-    fn fault_in(&self, Answer { view, send, ack, propose, .. }: &Answer) -> Option<String> {
-        if !view.epochs.is_empty() && view.epochs.len() != view.log.len() {
-            let (epochs, entries) = (view.epochs.len(), view.log.len());
-            return Some(format!("shows {epochs} `epochs` for a `log` of {entries}"));
-        }
-
-        if ack.iter().any(|ack| ack.record == 0) {
-            return Some("acknowledges record 0, which stands for no record".into());
-        }
-
-        let members = propose.iter().flat_map(|proposal| &proposal.isr);
-        let mut named = send.iter().map(|letter| &letter.to).chain(members);
-        if let Some(stranger) = named.find(|broker| !(1..=self.count).contains(*broker)) {
-            return Some(format!("names broker {stranger}, but there are 1 to {}", self.count));
-        }
-
-        if (1..=self.count).any(|to| send.iter().filter(|letter| letter.to == to).count() > FLOOD) {
-            return Some(format!("floods a link with more than {FLOOD} messages"));
-        }
-        match propose {
-            Some(_) if !self.wants.controller => Some("proposes, but has no controller".into()),
-            Some(proposal) if proposal.isr.is_empty() => Some("proposes an empty ISR".into()),
-            _ => None,
-        }
-    }
-
-    fn deeds_of(&self, before: &Broker, answer: &Answer) -> Deeds {
-        let (old, new) = (&*before.view, &answer.view);
-        let mut send: SmallVec<(Node, u32), 4> = SmallVec::new();
-        for letter in &answer.send {
-            let message = Input::Message { from: before.id, body: letter.body };
-            send.push((letter.to, self.inputs.intern(message)));
-        }
-        // Only the order on each link matters.
-        send.sort_by_key(|(to, _)| *to);
-
-        // A history changes at every input, so it says nothing.
-        let is_shown =
-            old != new || !send.is_empty() || !answer.ack.is_empty() || answer.propose.is_some();
-        let kept = new.shared(old.entries());
-        Deeds {
-            send,
-            ack: answer.ack.clone(),
-            propose: answer.propose.clone(),
-            is_change: is_shown || answer.state != before.state && !answer.is_history,
-            takes_the_lead: new.leads.is_some() && new.leads != old.leads,
-            commits: new.committed() > old.committed().min(kept) || !answer.ack.is_empty(),
-            truncates: kept < old.log.len(),
-        }
-    }
-
-    fn broker_of(&self, before: &Broker, input: &Input<Print>, answer: Answer) -> Broker {
-        let Answer { state, view, ack, .. } = answer;
-        let (from, to) = (before.view.hw, view.hw);
-        let is_one_reign = view.leads.is_some()
-            && view.leads == before.view.leads
-            && !matches!(input, Input::Restart | Input::PowerLoss);
-        let finding = (is_one_reign && to < from)
-            .then(|| Finding::FallingHw { leader: before.id, from, to }.into());
-
-        let last_record =
-            view.log.iter().copied().chain(ack.iter().map(|ack| ack.record)).max().unwrap_or(0);
-        let views = &mut self.notes().views;
-        let view = views.get(&view).cloned().unwrap_or_else(|| view.into());
-        views.insert(Arc::clone(&view));
-        Broker { id: before.id, state, view, last_record, finding }
-    }
-
     /// A question, for an error message.
     fn spelled(&self, broker: u32, input: u32) -> String {
-        let input = self.inputs.get(input).value.with_body(|body| self.program.body(*body));
+        let input = self.inputs.get(input).value.with_body(|body| self.program.body(body));
         let text = serde_json::to_string(&input).expect("an input is plain data");
         format!("the input {} to b{}", shortened(&text), self.brokers.get(broker).value.id)
     }

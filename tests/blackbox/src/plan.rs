@@ -2,11 +2,12 @@
 
 mod schedule;
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 
-use klog_show::predicate::Invariant;
+use klog_show::predicate::{Invariant, any_of};
 use klog_trace::action::Node;
-use klog_trace::searched::{Finding, MOST_BROKERS, Size, Trace, Wants};
+use klog_trace::searched::{Finding, Goal, MOST_BROKERS, Size, Trace, Wants};
 use klog_trace::usage::{counted, thousands};
 use levelwise::{Bound, Limits, Progress};
 
@@ -14,10 +15,9 @@ use crate::jobs::{Done, End, Job, News, Search};
 use crate::judge::require_shown;
 use crate::oracle::INPUT;
 use crate::program::{Halt, Subject};
-use crate::recovery::{Outcome, recovery};
+use crate::recovery::{Outcome, Patience, Sought, pursue};
 use crate::report::{Report, Verdict, short};
 use crate::script::{Setting, Way};
-use crate::walks::ticks_in;
 use crate::world::LINK_CAPACITY;
 
 /// The work of the walks that look for any acknowledgement of a replica that seems to send none.
@@ -57,6 +57,8 @@ pub struct Plan {
     pub seed: u64,
     /// The user's own invariants.
     pub invariants: Vec<Invariant>,
+    /// The stalls that the user knows of, from [`Goal::PROPERTIES`]. They are not sought.
+    pub accepted: Vec<String>,
     /// Whether metadata is never stale, and both ends see a broken link at once.
     pub is_kind: bool,
 }
@@ -71,12 +73,26 @@ impl Default for Plan {
             threads: std::thread::available_parallelism().map_or(1, usize::from),
             seed: 0,
             invariants: Vec::new(),
+            accepted: Vec::new(),
             is_kind: false,
         }
     }
 }
 
 impl Plan {
+    /// Searches, for a test.
+    ///
+    /// # Panics
+    ///
+    /// With the explanation, unless the search passes.
+    #[track_caller]
+    pub fn assert_safe(&self, subject: &Subject) {
+        match self.search(subject, &|_| {}) {
+            Ok(report) => assert!(report.verdict == Verdict::Passed, "\n{}", report.text(100)),
+            Err(error) => panic!("{error}"),
+        }
+    }
+
     /// Searches, and tells how far it has come. An error is one line for the user.
     pub fn search(&self, subject: &Subject, tell: &dyn Fn(News)) -> Result<Report, String> {
         let fewest = (3..=MOST_BROKERS as Node).find(|brokers| self.admits(*brokers)).unwrap_or(3);
@@ -89,7 +105,7 @@ impl Plan {
         }
 
         subject.examine(|subject| {
-            let search = Search { plan: self, subject, seeks_stalls: true, ticks: 1 };
+            let search = Search { plan: self, subject, sought: Sought::NONE, ticks: 1 };
             let mut wants = Wants::default();
             let mut done = Done::default();
 
@@ -113,6 +129,7 @@ impl Plan {
                 reach: finding.is_none().then_some(done.reach),
                 verdict,
                 finding,
+                accepted: self.accepted_with(&wants),
                 wants,
                 kind_world: self.is_kind,
                 size: self.size,
@@ -126,6 +143,11 @@ impl Plan {
         })
     }
 
+    fn accepted_with(&self, wants: &Wants) -> Vec<String> {
+        let names: BTreeSet<&String> = self.accepted.iter().chain(&wants.accept).collect();
+        names.into_iter().cloned().collect()
+    }
+
     /// Returns a verdict only for a replica that never acknowledges anything.
     fn run(
         &self,
@@ -137,13 +159,24 @@ impl Plan {
         for invariant in &self.invariants {
             require_shown(invariant, &setting.oracle.wants).map_err(Halt::Broken)?;
         }
+        let accepted = self.accepted_with(&setting.oracle.wants);
+        if let Some(name) = accepted.iter().find(|name| !Goal::PROPERTIES.contains(&&name[..])) {
+            let (name, stalls) =
+                (name.escape_default(), any_of(&Goal::PROPERTIES.map(String::from)));
+            return Err(Halt::Broken(format!("`{name}` is no stall; accept {stalls}")));
+        }
+        let sought = Sought::those(|name| accepted.iter().all(|known| known != name));
+
         let start = setting.oracle.explain(setting.start())?;
         if setting.judge().finding(&setting.world(), None, &start).is_some() {
             done.end = Some(End::Found(setting.record(&Way::Violation(Vec::new()), true)?.into()));
             return Ok(None);
         }
-        let calm = setting.oracle.explain(recovery(&mut setting.world(), &start))?;
-        let search = Search { ticks: ticks_in(&calm.path), ..search };
+        let calm = pursue(&mut setting.world(), &start, Goal::Acknowledgement, Patience::Usual);
+        let calm = setting.oracle.explain(calm)?;
+        let ticks = setting.oracle.explain(setting.ticks_along(&calm.path))?;
+        let (search, setting) =
+            (Search { sought, ticks, ..search }, Setting { sought, ticks, ..setting });
         if calm.outcome != Outcome::Recovered {
             return self.search_silent(search, &setting, done, tell);
         }
@@ -170,9 +203,10 @@ impl Plan {
         done: &mut Done,
         tell: &dyn Fn(News),
     ) -> Result<Option<Verdict>, Halt> {
-        let trace = setting.record(&Way::Stall(Vec::new()), false)?;
-        if matches!(trace.header.finding, Finding::Stall { .. } | Finding::Undecided { .. }) {
-            let search = Search { seeks_stalls: false, ..search };
+        let setting = &Setting { sought: Sought::those(|_| true), ..setting.clone() };
+        let trace = setting.record(&Way::Stall(Vec::new(), None), false)?;
+        if trace.header.finding.stall().is_some() {
+            let search = Search { sought: Sought::NONE, ..search };
             done.add(search.run(&self.walks(WORK_IF_SILENT, &setting.oracle.wants), 0, tell));
             if done.end.is_none() && done.reach.acknowledgements == 0 {
                 let symptom = klog_show::searched::symptom(&trace);
@@ -262,6 +296,7 @@ impl Plan {
         }
 
         let more = match self.size {
+            Some(_) if wants.reads || !wants.actions.is_empty() => "a bound of the size",
             Some(_) => "--brokers, --records, --failures or --timers",
             None => "--effort",
         };
@@ -278,15 +313,18 @@ impl Plan {
     }
 }
 
-/// Once a stall could not be decided, the jobs go on without seeking any, since a loss says more.
+/// A loss says more than a stall that could not be decided, so a twentieth of the work follows.
 fn run_jobs(search: Search<'_>, jobs: &[Job], done: &mut Done, tell: &dyn Fn(News)) {
     done.add(search.run(jobs, 0, tell));
 
     let is_doubt = |end: &mut End| matches!(end, End::Found(trace) if is_undecided(trace));
     if let Some(doubt) = done.end.take_if(is_doubt) {
         let (complete, rest) = jobs.split_at(done.jobs);
-        let earlier = complete.iter().map(|job| job.work).sum();
-        done.add(Search { seeks_stalls: false, ..search }.run(rest, earlier, tell));
+        let work = |jobs: &[Job]| jobs.iter().map(|job| job.work).sum::<u64>();
+        let count = (0..rest.len()).take_while(|count| 20 * work(&rest[..*count]) < work(jobs));
+        let rest = &rest[..count.count()];
+        done.add(Search { sought: Sought::NONE, ..search }.run(rest, work(complete), tell));
+        done.end.take_if(|end| matches!(end, End::Halted(Halt::Stopped)));
         done.end.get_or_insert(doubt);
     }
 }

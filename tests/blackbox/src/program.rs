@@ -1,9 +1,10 @@
 //! What a replica is asked, and what it answers.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use klog_trace::action::Node;
-use klog_trace::searched::{Ack, Metadata, View, Wants};
+use klog_trace::searched::{Ack, Metadata, Served, View, Wants};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -35,6 +36,53 @@ pub enum Input<M> {
     Timer { name: String },
 }
 
+/// Any input, including those that only some replicas ask for.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+#[serde(tag = "kind", rename_all = "kebab-case")]
+#[schemars(rename = "Call")]
+#[expect(missing_docs, reason = "each variant explains its fields")]
+pub enum Call<M> {
+    /// A read, which may come more than once.
+    Read { read: u8 },
+    /// One of the operator's actions, with a broker if the action names one.
+    Action { name: String, peer: Option<Node> },
+    /// The next piece of this pending work is done.
+    Work { name: String },
+    /// An input that any replica can get.
+    #[serde(untagged)]
+    Input(Input<M>),
+}
+
+/// What a broker is given in a step.
+#[derive(Clone, PartialEq, Hash)]
+pub struct Given {
+    pub call: Call<Print>,
+    /// It completes so many writes, and dies before the next.
+    pub crash: Option<u8>,
+}
+
+impl From<Input<Print>> for Given {
+    fn from(input: Input<Print>) -> Self {
+        Self { call: Call::Input(input), crash: None }
+    }
+}
+
+impl Given {
+    pub fn input(&self) -> Option<&Input<Print>> {
+        if let Call::Input(input) = &self.call { Some(input) } else { None }
+    }
+
+    /// The call, with its message itself in place of the fingerprint.
+    pub fn with_body<M>(&self, convert: impl FnOnce(Print) -> M) -> Call<M> {
+        match &self.call {
+            Call::Read { read } => Call::Read { read: *read },
+            Call::Action { name, peer } => Call::Action { name: name.clone(), peer: *peer },
+            Call::Work { name } => Call::Work { name: name.clone() },
+            Call::Input(input) => Call::Input(input.with_body(|body| convert(*body))),
+        }
+    }
+}
+
 /// A message with its receiver.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -58,7 +106,7 @@ pub struct Proposal {
 }
 
 impl<M> Input<M> {
-    pub(crate) fn with_body<N>(&self, convert: impl FnOnce(&M) -> N) -> Input<N> {
+    fn with_body<N>(&self, convert: impl FnOnce(&M) -> N) -> Input<N> {
         match self {
             Self::Start { brokers } => Input::Start { brokers: brokers.clone() },
             Self::Metadata(metadata) => Input::Metadata(metadata.clone()),
@@ -79,6 +127,7 @@ pub type Print = u64;
 /// The state of a broker before its first input.
 pub const UNBORN: Print = 0;
 
+#[derive(Default)]
 pub struct Answer {
     pub state: Print,
     /// Whether the state is only a history of inputs, so that every input gives a new one.
@@ -87,6 +136,9 @@ pub struct Answer {
     pub send: Vec<Letter<Print>>,
     pub ack: Vec<Ack>,
     pub propose: Option<Proposal>,
+    pub served: Vec<Served>,
+    pub set: Vec<(String, Option<RangeInclusive<u32>>)>,
+    pub writes: u32,
     /// How many inputs the program has taken for this answer.
     pub inputs: u64,
 }
@@ -114,7 +166,7 @@ pub enum Halt {
 pub trait Program: Send + Sync {
     fn wants(&self) -> Wants;
 
-    fn take(&self, broker: Node, state: Print, input: &Input<Print>) -> Result<Answer, Trouble>;
+    fn take(&self, broker: Node, state: Print, given: &Given) -> Result<Answer, Trouble>;
 
     /// Lets others use its processes, until its next question.
     fn rest(&self) {}
@@ -140,7 +192,8 @@ pub type Watch = Arc<dyn Fn(u64) -> bool + Send + Sync>;
 
 type Start = dyn Fn(KeyOrder, Watch) -> Result<Box<dyn Program>, Halt> + Send + Sync;
 
-/// The code to search: [a Rust type](Self::of), or [a program](Self::exec).
+/// The code to search: a Rust type that is [cloned](Self::of) or [rebuilt](Self::rebuilt), or
+/// [a program](Self::exec).
 #[derive(Clone)]
 pub struct Subject {
     pub(crate) start: Arc<Start>,
@@ -166,7 +219,7 @@ impl Subject {
 pub const UNREPEATABLE: &str = "does not repeat its answers; remove its clocks and randomness, and \
                                 put all that it remembers into its state or digest";
 
-pub const MANUAL: &str = "docs/searching.md";
+pub const MANUAL: &str = "docs/pipe.md";
 
 /// The error for a replica that does not keep to the protocol.
 pub fn broken(problem: &str) -> String {

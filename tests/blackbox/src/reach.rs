@@ -8,6 +8,9 @@ use serde::Serialize;
 /// The most timers of a replica.
 pub const MOST_TIMERS: usize = 16;
 
+/// The most actions of an operator, and the most kinds of work.
+pub const MOST_NAMES: usize = 8;
+
 macro_rules! counts {
     ($($(#[$what:meta])* $count:ident,)*) => {
         /// How many steps of each kind a search has taken. A failure or a timer counts only if it
@@ -17,12 +20,18 @@ macro_rules! counts {
             $($(#[$what])* pub $count: u64,)*
             /// The timers, in the order of the greeting.
             pub timers: [u64; MOST_TIMERS],
+            /// The operator's actions, in the order of their names.
+            pub actions: [u64; MOST_NAMES],
+            /// The kinds of work, in the order of the greeting.
+            pub work: [u64; MOST_NAMES],
         }
 
         impl AddAssign for Reach {
             fn add_assign(&mut self, other: Self) {
                 $(self.$count += other.$count;)*
-                for (sum, count) in self.timers.iter_mut().zip(other.timers) {
+                let sums = self.timers.iter_mut().chain(&mut self.actions).chain(&mut self.work);
+                let counts = other.timers.into_iter().chain(other.actions).chain(other.work);
+                for (sum, count) in sums.zip(counts) {
                     *sum += count;
                 }
             }
@@ -43,6 +52,14 @@ counts! {
     comparisons,
     /// The failures end, and a new write is acknowledged.
     recoveries,
+    /// That happens although a minority stays down.
+    recoveries_of_a_majority,
+    /// The failures end, and a member that was behind gets all that is committed.
+    catch_ups,
+    /// A read is served.
+    reads,
+    /// A broker compacts its log, or installs a snapshot.
+    snapshots,
     /// A message arrives before another of its link.
     overtakings,
     /// Restarts.
@@ -55,13 +72,28 @@ counts! {
     power_losses,
     /// Messages that arrive, and stay on their link.
     duplicates,
+    /// A broker dies within a step.
+    crashes,
+    /// A step has more writes than those at which a crash is tried.
+    longer_steps,
 }
 
 impl Reach {
+    /// The kind, the name and the count of each input that the user has named.
+    pub(crate) fn by_name<'a>(
+        &self,
+        wants: &'a Wants,
+    ) -> impl Iterator<Item = (&'static str, &'a String, u64)> + use<'a> {
+        let of = |kind| move |(name, count)| (kind, name, count);
+        let timers = wants.timers.iter().zip(self.timers).map(of("timer"));
+        let actions = wants.actions.keys().zip(self.actions).map(of("action"));
+        timers.chain(actions).chain(wants.work.iter().zip(self.work).map(of("work")))
+    }
+
     /// Why a search that has reached only this is vacuous, with the remedy. `more` names the flags
     /// that make the search larger.
     pub(crate) fn gap(&self, wants: &Wants, more: &str) -> Option<String> {
-        let idle_timer = wants.timers.iter().zip(self.timers).find(|(_, count)| *count == 0);
+        let idle = self.by_name(wants).find(|(.., count)| *count == 0);
         let unheeded = |input: &str| {
             format!(
                 "{input} never changed a broker; handle it, show its effect in the state or a \
@@ -75,8 +107,13 @@ impl Reach {
             unheeded("the input `power-loss`")
         } else if wants.duplicates && self.duplicates == 0 {
             unheeded("a duplicate")
-        } else if let Some((name, _)) = idle_timer {
-            unheeded(&format!("the timer `{}`", name.escape_default()))
+        } else if let Some((kind, name, _)) = idle {
+            unheeded(&format!("the {kind} `{}`", name.escape_default()))
+        } else if wants.reads && self.reads == 0 {
+            "no read was served; respond with `served`, take `reads` out of the greeting".into()
+        } else if wants.writes > 0 && self.crashes == 0 {
+            "no broker died within a step; respond with `writes`, take it out of the greeting"
+                .into()
         } else if self.commits_after_a_failover == 0 {
             "no failover was completed; let a second broker lead and commit".into()
         } else if self.comparisons == 0 {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use klog_show::predicate::Invariant;
-use klog_trace::searched::{Action, Finding, Header, Size, Step, Trace};
+use klog_trace::searched::{Action, Finding, Goal, Header, Step, Trace, Wants};
 use levelwise::walks::Random;
 use serde::Serialize;
 use serde_json::Value;
@@ -11,9 +11,9 @@ use serde_json::Value;
 use crate::judge::{built_in_finding, require_shown};
 use crate::oracle::{Halted, Oracle};
 use crate::program::{Halt, Subject};
-use crate::recovery::{Outcome, recovery};
+use crate::recovery::{Patience, Sought, pursue};
 use crate::script::{Followed, Setting, Way, try_step};
-use crate::walks::{Walker, ticks_in};
+use crate::walks::Walker;
 use crate::world::{BREAK, State, World};
 
 /// How many walks go near a trace that the replica does not follow exactly.
@@ -33,14 +33,17 @@ pub struct Replayed {
 }
 
 /// Takes the steps of a trace on a replica, as far as it allows them. It must then still be able to
-/// acknowledge a record. An error is one line for the user.
+/// acknowledge a record, and reach any goal that the trace has missed.
+/// An error is one line for the user.
 pub fn replay(subject: &Subject, trace: &Trace) -> Result<Replayed, String> {
     subject.examine(|subject| {
         let setting = setting_of(subject, trace)?;
-        let recorded = match trace.header.finding {
-            Finding::Stall { after } | Finding::Undecided { after } => &trace.steps[..after],
-            _ => &trace.steps,
-        };
+        // The fair run that follows is made anew.
+        let stall = trace.header.finding.stall();
+        let mut recorded = &trace.steps[..stall.map_or(trace.steps.len(), |(after, _)| after)];
+        while let [earlier @ .., Step { action: Action::Isolate { .. }, .. }] = recorded {
+            recorded = earlier;
+        }
 
         let script: Vec<Action> = recorded.iter().map(|step| step.action).collect();
         let setting = setting.needed_by(&script);
@@ -53,19 +56,30 @@ pub fn replay(subject: &Subject, trace: &Trace) -> Result<Replayed, String> {
 fn setting_of(subject: &Subject, trace: &Trace) -> Result<Setting, Halt> {
     let Header { size, kind_world, .. } = trace.header;
     let oracle = Arc::new(Oracle::start(subject, size.brokers, Arc::new(|_| false))?);
-    if oracle.wants != trace.header.wants {
+    if (Wants { accept: trace.header.wants.accept.clone(), ..oracle.wants.clone() })
+        != trace.header.wants
+    {
         let problem = "the replica's greeting asks for another world than the trace has";
         return Err(Halt::Broken(format!("{problem}; search it again with --record")));
     }
 
     let mut invariants = Vec::new();
     if let Finding::Invariant { name, expression } = &trace.header.finding {
-        let invariant = Invariant::parse(&format!("{name}: {expression}"), size.brokers)
+        let invariant = Invariant::parse_with_facts(&format!("{name}: {expression}"), size.brokers)
             .map_err(|error| Halt::Broken(format!("its invariant: {}", error.message)))?;
         require_shown(&invariant, &oracle.wants).map_err(Halt::Broken)?;
         invariants.push(invariant);
     }
-    Ok(Setting { oracle, size, is_kind: kind_world, invariants })
+    let properties = [Goal::Acknowledgement.property(), trace.header.finding.property()];
+    let sought = Sought::those(|name| properties.contains(&name));
+    let mut setting = Setting { oracle, size, is_kind: kind_world, invariants, sought, ticks: 1 };
+
+    let calm = setting.start().and_then(|it| {
+        pursue(&mut setting.world(), &it, Goal::Acknowledgement, Patience::Attempts)
+    });
+    let ticks = calm.and_then(|calm| setting.ticks_along(&calm.path));
+    setting.ticks = setting.oracle.explain(ticks)?;
+    Ok(setting)
 }
 
 fn take_again(setting: &Setting, recorded: &[Step]) -> Result<(Option<Way>, Replayed), Halted> {
@@ -76,20 +90,17 @@ fn take_again(setting: &Setting, recorded: &[Step]) -> Result<(Option<Way>, Repl
     let mut way = if finding.is_some() {
         Some(Way::Violation(path.clone()))
     } else {
-        let outcome = recovery(&mut setting.world(), &state)?.outcome;
-        (outcome != Outcome::Recovered).then(|| Way::Stall(path.clone()))
+        // A broker that the trace has taken down stays down.
+        let miss = if state.down == 0 { setting.miss(&state, None)? } else { None };
+        miss.map(|miss| miss.after(path.clone()))
     };
 
     // Other messages can disarm a script, although the bug is still there.
     if way.is_none() && shapes(&setting.steps(&path)?) != shapes(recorded) {
-        // Its timeouts may have grown too.
-        let ticks = ticks_in(&recovery(&mut setting.world(), &setting.start()?)?.path);
-        let timers = setting.size.timers.saturating_mul(ticks as u16);
-        let setting = &setting.sized(Size { timers, ..setting.size });
-
         let mut walker = Walker::new(setting, Random::new(0, 0))?;
-        walker.ticks = ticks;
-        walker.learn(&path);
+        walker.learn(
+            path.split(|action| matches!(action, Action::Isolate { .. })).next().unwrap_or(&[]),
+        );
         while way.is_none() && walker.walks < WALKS {
             way = walker.walk()?;
         }
@@ -127,6 +138,12 @@ fn align(setting: &Setting, recorded: &[Step]) -> Result<(Vec<Action>, usize), H
 
 /// Finds a step's message on its link. If that keeps its order, those before it arrive first.
 fn actions_for(world: &World<'_>, state: &State, step: &Step) -> Vec<Action> {
+    // A timeout that has ended may have grown since.
+    if let Action::Ticks { broker, timer, most } = step.action
+        && step.ticks.unwrap_or(1) < most
+    {
+        return vec![Action::Ticks { broker, timer, most: most.max(world.ticks) }];
+    }
     let (Action::Deliver { from, to, .. } | Action::Duplicate { from, to, .. }) = step.action
     else {
         return vec![step.action];

@@ -1,27 +1,23 @@
-//! A replica in Rust.
+//! The trait of a replica in Rust.
+
+mod subject;
 
 use std::fmt::Debug;
 use std::hash::Hash;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::ops::RangeInclusive;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use klog_trace::action::Node;
-use klog_trace::searched::{self, Wants};
-use levelwise::fingerprint::of_value;
-use levelwise::panic_message;
-use rustc_hash::FxHashMap;
+use klog_trace::searched::{Served, Status, Wants};
 use serde::Serialize;
-use serde_json::Value;
 
-use crate::program::{
-    Answer, Halt, Input, KeyOrder, Letter, Print, Program, Proposal, Subject, Trouble, UNBORN,
-};
+use crate::program::{Call, Input, Letter, Proposal};
 
-/// One broker, as a deterministic state machine. Each step is taken on a clone. Equal hashes mean
-/// equal brokers, so hash every field that affects behaviour.
+/// One broker, as a deterministic state machine. It needs `take` and `view`. The other methods are
+/// for what it asks for in `wants`, and mean the same as the fields of docs/pipe.md.
 ///
 /// `N` is the type of its epochs and offsets, such as `u64`.
-pub trait Replica<N = u8>: Clone + Hash + Send + 'static {
+pub trait Replica<N = u8>: Send + 'static {
     /// What brokers send to each other. A trace shows it as `Debug` does.
     type Message: Clone + Hash + Debug + Send + 'static;
 
@@ -40,14 +36,55 @@ pub trait Replica<N = u8>: Clone + Hash + Send + 'static {
     fn wants(&self) -> Wants {
         Wants::default()
     }
+
+    /// Its snapshot, members, pending work and facts.
+    fn status(&self) -> Status {
+        Status::default()
+    }
+
+    /// Takes a read, which may come more than once.
+    fn read(&mut self, _read: u8, _output: &mut Output<Self::Message, N>) {}
+
+    /// Takes one of the operator's actions.
+    fn act(&mut self, _name: &str, _peer: Option<Node>, _output: &mut Output<Self::Message, N>) {}
+
+    /// Does the next piece of some pending work.
+    fn work(&mut self, _name: &str, _output: &mut Output<Self::Message, N>) {}
+
+    /// For a type that is [rebuilt](crate::Subject::rebuilt): a number that is equal only for
+    /// brokers that behave the same from now on.
+    fn digest(&self) -> Option<u64> {
+        None
+    }
 }
+
+/// Gives a broker a call, as the search does. With `crash`, it dies after so many writes.
+pub fn step<R: Replica<N>, N>(
+    replica: &mut R,
+    call: Call<R::Message>,
+    crash: Option<u8>,
+) -> Output<R::Message, N> {
+    let mut output = Output { crash, ..Output::default() };
+    let ending = catch_unwind(AssertUnwindSafe(|| match call {
+        Call::Read { read } => replica.read(read, &mut output),
+        Call::Action { name, peer } => replica.act(&name, peer, &mut output),
+        Call::Work { name } => replica.work(&name, &mut output),
+        Call::Input(input) => replica.take(input, &mut output),
+    }));
+    match ending {
+        Err(panic) if !panic.is::<Crash>() => resume_unwind(panic),
+        _ => output,
+    }
+}
+
+struct Crash;
 
 /// What a broker shows of itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct View<N = u8> {
     /// The record at each offset of its log. An entry that is no record is 0.
     pub log: Vec<u8>,
-    /// How many of those entries it holds to be committed.
+    /// How many entries it holds to be committed, counted from offset 0.
     pub hw: N,
     /// The epoch in which it believes that it leads.
     pub leads: Option<N>,
@@ -62,6 +99,13 @@ pub struct Output<M, N = u8> {
     pub ack: Vec<Ack<N>>,
     /// The ISR that it asks the controller for.
     pub propose: Option<Proposal>,
+    /// The reads that it answers.
+    pub served: Vec<Served>,
+    /// With a clock: the timers that it sets, or stops with `None`.
+    pub set: Vec<(String, Option<RangeInclusive<u32>>)>,
+    /// How often it has called [`Self::write`].
+    pub writes: u32,
+    crash: Option<u8>,
 }
 
 /// An acknowledgement to the producer.
@@ -75,91 +119,24 @@ pub struct Ack<N = u8> {
 
 impl<M, N> Default for Output<M, N> {
     fn default() -> Self {
-        Self { send: Vec::new(), ack: Vec::new(), propose: None }
+        Self {
+            send: Vec::new(),
+            ack: Vec::new(),
+            propose: None,
+            served: Vec::new(),
+            set: Vec::new(),
+            writes: 0,
+            crash: None,
+        }
     }
 }
 
-impl Subject {
-    /// A replica in Rust. `new` creates the broker with a given id.
-    pub fn of<R: Replica<N>, N: Into<u64> + 'static>(
-        new: impl Fn(Node) -> R + Send + Sync + 'static,
-    ) -> Self {
-        let new: Arc<dyn Fn(Node) -> R + Send + Sync> = Arc::new(new);
-        let start = move |_, _| -> Result<Box<dyn Program>, Halt> {
-            Ok(Box::new(Clones { new: new.clone(), states: Kept::new(), bodies: Kept::new() }))
-        };
-        Self { start: Arc::new(start), key_order: KeyOrder::Matters }
-    }
-}
-
-struct Clones<R: Replica<N>, N> {
-    new: Arc<dyn Fn(Node) -> R + Send + Sync>,
-    states: Kept<R>,
-    bodies: Kept<R::Message>,
-}
-
-impl<R: Replica<N>, N: Into<u64>> Program for Clones<R, N> {
-    fn wants(&self) -> Wants {
-        (self.new)(1).wants()
-    }
-
-    fn take(&self, broker: Node, state: Print, input: &Input<Print>) -> Result<Answer, Trouble> {
-        let mut output = Output::default();
-        let step = || {
-            let mut replica = match state {
-                UNBORN => (self.new)(broker),
-                _ => self.states.get(state),
-            };
-            replica.take(input.with_body(|body| self.bodies.get(*body)), &mut output);
-            (replica.view(), replica.epochs(), replica)
-        };
-        let (View { log, hw, leads }, epochs, replica) = catch_unwind(AssertUnwindSafe(step))
-            .map_err(|panic| Trouble::Died(format!("panicked: {}", panic_message(&*panic))))?;
-
-        let epochs = epochs.into_iter().map(N::into).collect();
-        let letter = |Letter { to, body }| Letter { to, body: self.bodies.keep(body, 0) };
-        let ack = |Ack::<N> { record, offset }| searched::Ack { record, offset: offset.into() };
-        Ok(Answer {
-            state: self.states.keep(replica, broker),
-            is_history: false,
-            view: searched::View { log, epochs, hw: hw.into(), leads: leads.map(N::into) },
-            send: output.send.into_iter().map(letter).collect(),
-            ack: output.ack.into_iter().map(ack).collect(),
-            propose: output.propose,
-            inputs: 1,
-        })
-    }
-
-    fn body(&self, body: Print) -> Value {
-        format!("{:?}", self.bodies.get(body)).into()
-    }
-
-    fn are_shuffled(&self, _: Print, _: Print) -> bool {
-        false
-    }
-}
-
-/// Values by their fingerprints.
-struct Kept<T>(Mutex<FxHashMap<Print, T>>);
-
-impl<T: Clone + Hash> Kept<T> {
-    fn new() -> Self {
-        Self(Mutex::default())
-    }
-
-    /// Values of different owners get different fingerprints.
-    fn keep(&self, value: T, owner: Node) -> Print {
-        let print = of_value(&value, owner.into());
-        self.values().entry(print).or_insert(value);
-        print
-    }
-
-    fn get(&self, print: Print) -> T {
-        self.values()[&print].clone()
-    }
-
-    /// A panic in the user's `clone` leaves the table whole.
-    fn values(&self) -> MutexGuard<'_, FxHashMap<Print, T>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+impl<M, N> Output<M, N> {
+    /// Call this before each write to the disk. It does not return if the broker dies here.
+    pub fn write(&mut self) {
+        if self.crash.is_some_and(|kept| self.writes == u32::from(kept)) {
+            resume_unwind(Box::new(Crash));
+        }
+        self.writes += 1;
     }
 }

@@ -40,6 +40,8 @@ pub struct Report {
     pub kind_world: bool,
     /// The names of the user's invariants.
     pub invariants: Vec<String>,
+    /// The stalls that the user has accepted.
+    pub accepted: Vec<String>,
     /// The size that the user has set.
     pub size: Option<Size>,
     /// What has happened, unless there is a finding.
@@ -90,10 +92,14 @@ impl Run {
     }
 }
 
-/// A size as brokers, records, failures and any timers, such as `3/1/2`.
-pub fn short(Size { brokers, records, failures, timers }: Size) -> String {
-    let timers = if timers > 0 { format!("/{timers}") } else { String::new() };
-    format!("{brokers}/{records}/{failures}{timers}")
+/// A size as brokers, records, failures and any timers, such as `3/1/2`. Reads and actions follow.
+pub fn short(Size { brokers, records, failures, timers, reads, actions }: Size) -> String {
+    let part = |count: u16, before, after| {
+        if count > 0 { format!("{before}{count}{after}") } else { String::new() }
+    };
+    let rest =
+        [part(timers, "/", ""), part(reads.into(), "+", "r"), part(actions.into(), "+", "a")];
+    format!("{brokers}/{records}/{failures}{}", rest.concat())
 }
 
 impl Report {
@@ -108,9 +114,9 @@ impl Report {
     /// The verdict in one sentence.
     pub fn headline(&self) -> String {
         let mut good_news =
-            ["No acknowledged record is lost", "no logs diverge", "the replica never stalls"]
-                .map(String::from)
-                .to_vec();
+            vec!["No acknowledged record is lost".to_owned(), "no logs diverge".to_owned()];
+        good_news.extend(self.wants.reads.then(|| "no read is stale".to_owned()));
+        good_news.extend(self.accepted.is_empty().then(|| "the replica never stalls".to_owned()));
         good_news.extend(self.invariants.iter().map(|name| format!("{name} holds")));
 
         match (&self.finding, &self.verdict) {
@@ -129,15 +135,17 @@ impl Report {
             runs.filter(|run| run.result == result).map(searched).collect::<Vec<_>>()
         };
         let timers = if self.wants.timers.is_empty() { "" } else { "/timers" };
+        let reads = if self.wants.reads { "+reads" } else { "" };
+        let actions = if self.wants.actions.is_empty() { "" } else { "+actions" };
         let has_sizes = !searched("exhausted").is_empty() || !searched("bounded").is_empty();
-        let legend = has_sizes.then(|| format!("brokers/records/failures{timers}"));
+        let legend = has_sizes.then(|| format!("brokers/records/failures{timers}{reads}{actions}"));
 
         let rows = [
             ("exhausted", searched("exhausted")),
             ("bounded", searched("bounded")),
             ("a size is", Vec::from_iter(legend)),
             ("only walked", self.walked()),
-            ("reached", self.reach.map_or_default(|reach| self.events(&reach))),
+            ("reached", self.reach.map_or_default(|reach| Self::events(&reach))),
             ("changed by", self.reach.map_or_default(|reach| self.causes(&reach))),
             ("network", vec![self.network()]),
             ("left out", self.left_out()),
@@ -160,7 +168,7 @@ impl Report {
         walked.into_iter().map(told).collect()
     }
 
-    fn events(&self, reach: &Reach) -> Vec<String> {
+    fn events(reach: &Reach) -> Vec<String> {
         let mut events = vec![
             counted(reach.elections, "elections"),
             counted(reach.truncations, "truncations"),
@@ -168,13 +176,20 @@ impl Report {
             counted(reach.comparisons, "comparisons") + " of two logs",
             counted(reach.recoveries, "fair runs") + " that recovered",
         ];
-        if self.wants.reordering {
-            events.push(counted(reach.overtakings, "messages") + " out of order");
+        let others = [
+            (reach.recoveries_of_a_majority, "fair runs", " with a minority down"),
+            (reach.catch_ups, "fair runs", " in which a member caught up"),
+            (reach.reads, "reads", ""),
+            (reach.snapshots, "snapshots", ""),
+            (reach.overtakings, "messages", " out of order"),
+        ];
+        for (count, noun, rest) in others.into_iter().filter(|(count, ..)| *count > 0) {
+            events.push(counted(count, noun) + rest);
         }
         events
     }
 
-    /// How often each kind of failure, and each timer, has changed a broker.
+    /// How often each kind of failure, and each named input, has changed a broker.
     fn causes(&self, reach: &Reach) -> Vec<String> {
         let failures = [
             (true, "restarts", reach.restarts),
@@ -182,13 +197,15 @@ impl Report {
             (self.wants.controller, "lag checks", reach.lag_checks),
             (self.wants.power_losses, "power losses", reach.power_losses),
             (self.wants.duplicates, "duplicates", reach.duplicates),
+            (self.wants.writes > 0, "crashes within a step", reach.crashes),
         ];
         let failures = failures.into_iter().filter(|(is_tried, ..)| *is_tried);
         let failures = failures.map(|(_, name, count)| (name.to_owned(), count));
-        let timers = self.wants.timers.iter().map(|name| format!("`{}`", name.escape_default()));
+        let named = reach.by_name(&self.wants);
+        let named = named.map(|(_, name, count)| (format!("`{}`", name.escape_default()), count));
 
         let told = |(name, count)| format!("{name} ({})", thousands(count));
-        failures.chain(timers.zip(reach.timers)).map(told).collect()
+        failures.chain(named).map(told).collect()
     }
 
     /// What was not tried, each with the way to ask for it.
@@ -203,6 +220,19 @@ impl Report {
             .map(|(_, name, field)| format!("{name} (greet with \"{field}\":true)"))
             .collect();
 
+        let (writes, longer) =
+            (self.wants.writes, self.reach.map_or(0, |reach| reach.longer_steps));
+        if writes > 0 && longer > 0 {
+            let steps = counted(longer, "steps");
+            parts.push(format!("crashes after write {writes}, in {steps} (raise \"writes\")"));
+        }
+        if let Some(most) = self.wants.tolerates {
+            parts.push(format!(
+                "more than {} down (\"tolerates\")",
+                counted(most.into(), "brokers")
+            ));
+        }
+        parts.extend(self.accepted.iter().map(|name| format!("{name} (accepted)")));
         if self.kind_world {
             parts.push("stale news (drop --kind-world)".into());
         }

@@ -6,16 +6,15 @@ mod shorten;
 use std::sync::Arc;
 
 use klog_show::predicate::Invariant;
-use klog_trace::action::CONTROLLER;
-use klog_trace::searched::{Action, FORMAT, Finding, Header, Sent, Size, Step, Trace};
+use klog_trace::searched::{Action, FORMAT, Finding, Goal, Header, Sent, Size, Step, Trace};
 
 use crate::judge::Judge;
 use crate::oracle::{Effect, Halted, Oracle};
-use crate::program::{Halt, Input, UNREPEATABLE};
-use crate::recovery::{Outcome, recovery};
+use crate::program::{Call, Halt, Input, UNREPEATABLE};
+use crate::recovery::{Outcome, Patience, Recovery, Sought, pursue};
 use crate::world::{FLOOD, Refusal, State, World};
 
-/// A stall's trace shows at most this many steps of a failed attempt.
+/// A stall's trace mostly shows this many steps of a failed attempt.
 const STEPS_OF_AN_ATTEMPT: usize = 16;
 
 /// All that decides which states there are, and which of them are wrong.
@@ -25,18 +24,22 @@ pub struct Setting {
     pub size: Size,
     pub is_kind: bool,
     pub invariants: Vec<Invariant>,
+    pub sought: Sought,
+    /// See [`World::ticks`].
+    pub ticks: u16,
 }
 
 /// A path to a wrong state, or to one from which the replica does not recover.
 #[derive(Clone)]
 pub enum Way {
     Violation(Vec<Action>),
-    Stall(Vec<Action>),
+    /// With the goal that is missed there and the outcome, if those are known yet.
+    Stall(Vec<Action>, Option<(Goal, Outcome)>),
 }
 
 impl Way {
     pub fn path(&self) -> &[Action] {
-        let (Self::Violation(path) | Self::Stall(path)) = self;
+        let (Self::Violation(path) | Self::Stall(path, _)) = self;
         path
     }
 }
@@ -50,7 +53,9 @@ pub struct Followed {
 
 impl Setting {
     pub fn world(&self) -> World<'_> {
-        World::new(&self.oracle, self.size, self.is_kind)
+        let mut world = World::new(&self.oracle, self.size, self.is_kind);
+        world.ticks = self.ticks;
+        world
     }
 
     /// A world for paths that may end in a fair run, and so may fill a link further.
@@ -69,10 +74,29 @@ impl Setting {
         self.roomy_world().start().map_err(|_| Halted)
     }
 
+    /// Guesses [`World::ticks`] at the start, and at the end of a path that has committed a write.
+    pub fn ticks_along(&self, calm: &[Action]) -> Result<u16, Halted> {
+        let most = 32 + calm.iter().filter(|action| action.is_timer()).count() as u16;
+        let mut world = self.roomy_world();
+        let mut longest = 0;
+        for state in [self.start()?, self.needed_by(calm).follow(calm)?.state] {
+            for broker in world.ids() {
+                for timer in 0..self.oracle.wants.timers.len() as u8 {
+                    let (silent, then_shows) = world.silence(&state, broker, timer, most)?;
+                    longest = longest.max(if then_shows { silent } else { 0 });
+                }
+            }
+        }
+        Ok(3 * longest + 1)
+    }
+
     /// The same setting, with other budgets.
     pub fn sized(&self, size: Size) -> Self {
-        let timers = if self.oracle.wants.timers.is_empty() { 0 } else { size.timers };
-        Self { size: Size { timers, ..size }, ..self.clone() }
+        let wants = &self.oracle.wants;
+        let timers = if wants.timers.is_empty() { 0 } else { size.timers };
+        let reads = if wants.reads { size.reads } else { 0 };
+        let actions = size.actions.min(wants.actions.values().map(|action| action.max).sum());
+        Self { size: Size { timers, reads, actions, ..size }, ..self.clone() }
     }
 
     /// The same setting, with just the budgets that a path needs.
@@ -82,7 +106,9 @@ impl Setting {
             brokers: self.size.brokers,
             records: count(|action| matches!(action, Action::Produce { .. })) as u8,
             failures: count(|action| action.is_failure()) as u8,
-            timers: count(|action| matches!(action, Action::Timer { .. })) as u16,
+            timers: count(|action| action.is_timer()) as u16,
+            reads: count(|action| matches!(action, Action::Read { .. })) as u8,
+            actions: count(|action| matches!(action, Action::Operate { .. })) as u8,
         };
         Self { size, ..self.clone() }
     }
@@ -120,7 +146,7 @@ impl Setting {
     fn trace(&self, way: &Way, shortest: bool) -> Result<Trace, Halted> {
         let (path, finding) = match way {
             Way::Violation(path) => self.follow(path).map(|end| (end.path, end.finding))?,
-            Way::Stall(path) => self.with_attempt(path)?,
+            Way::Stall(path, known) => self.with_attempt(path, *known)?,
         };
 
         let header = Header {
@@ -150,24 +176,60 @@ impl Setting {
         Ok(steps)
     }
 
-    /// Extends the path to a stall by a failed attempt. That may show something worse.
-    fn with_attempt(&self, path: &[Action]) -> Result<(Vec<Action>, Option<Finding>), Halted> {
-        let Followed { path, state, .. } = self.follow(path)?;
-        let attempt = recovery(&mut self.world(), &state)?;
-        let after = path.len();
-        let mut whole = [path, attempt.path].concat();
+    /// What the cluster fails to do in a state: this goal, or else any.
+    pub fn miss(&self, state: &State, goal: Option<Goal>) -> Result<Option<Recovery>, Halted> {
+        let world = &mut self.world();
+        let mut goals = self.sought.goals(world, state);
+        goals.retain(|other| goal.is_none_or(|goal| *other == goal));
+        self.sought.first_miss(world, state, &goals)
+    }
 
-        let finding = match attempt.outcome {
+    /// Extends the path to a stall by a failed attempt. That may show something worse.
+    fn with_attempt(
+        &self,
+        path: &[Action],
+        known: Option<(Goal, Outcome)>,
+    ) -> Result<(Vec<Action>, Option<Finding>), Halted> {
+        let Followed { path, state, .. } = self.follow(path)?;
+        let miss = match known {
+            Some((goal, outcome)) => {
+                let patience =
+                    if outcome == Outcome::Stalled { Patience::Full } else { Patience::Attempts };
+                Some(pursue(&mut self.world(), &state, goal, patience)?)
+            }
+            None => self.miss(&state, None)?,
+        };
+        let Some(Recovery { goal, outcome, path: attempt }) = miss else {
+            return Ok((path, None));
+        };
+        let after = path.len() + attempt.iter().filter(|action| action.is_failure()).count();
+        let mut whole = [path, attempt].concat();
+
+        let finding = match outcome {
             Outcome::Recovered => None,
             Outcome::Wrong => {
                 let end = self.needed_by(&whole).follow(&whole)?;
                 return Ok((end.path, end.finding));
             }
-            Outcome::Stalled => Some(Finding::Stall { after }),
-            Outcome::Undecided => Some(Finding::Undecided { after }),
+            Outcome::Stalled => Some(Finding::Stall { after, goal }),
+            Outcome::Undecided => Some(Finding::Undecided { after, goal }),
         };
-        whole.truncate(after + STEPS_OF_AN_ATTEMPT);
+        whole.truncate(self.telling(&whole, after)?);
         Ok((whole, finding))
+    }
+
+    /// How many steps show why an attempt fails: up to its first write if it ends with a leader,
+    /// and otherwise until it has lost its last one.
+    fn telling(&self, whole: &[Action], after: usize) -> Result<usize, Halted> {
+        let (mut world, mut state) = (self.roomy_world(), self.start()?);
+        let mut last_led = 0;
+        for (steps, &action) in (1..).zip(whole) {
+            world.take(&mut state, action).map_err(|_| Halted)?;
+            last_led = world.leader(&state).map_or(last_led, |_| steps);
+        }
+        let write = whole[after..].iter().position(|it| matches!(it, Action::Produce { .. }));
+        let needed = if last_led == whole.len() { after + write.unwrap_or(0) } else { last_led };
+        Ok((needed + 1).clamp(after + STEPS_OF_AN_ATTEMPT, after + 4 * STEPS_OF_AN_ATTEMPT))
     }
 }
 
@@ -177,20 +239,7 @@ pub fn try_step(
     state: &State,
     action: Action,
 ) -> Result<Option<State>, Halted> {
-    let mut is_enabled = false;
-    let each = &mut |enabled| is_enabled |= enabled == action;
-    match action {
-        Action::Metadata { broker, .. } => world.arrivals(state, CONTROLLER, broker, each),
-        Action::Deliver { from, to, .. } | Action::Notice { broker: to, peer: from } => {
-            world.arrivals(state, from, to, each);
-        }
-        Action::Produce { broker } | Action::Timer { broker, .. } => {
-            world.initiatives(state, broker, each);
-        }
-        Action::ChangeIsr { .. } => world.acceptances(state, each),
-        _ => world.failures(state, each),
-    }
-    if is_enabled { take(world, state, action) } else { Ok(None) }
+    if world.is_enabled(state, action) { take(world, state, action) } else { Ok(None) }
 }
 
 /// Returns the state after an enabled action, unless that changes nothing or overfills a link.
@@ -215,17 +264,24 @@ fn step(
         action,
         message: None,
         metadata: None,
+        read: None,
+        ticks: None,
         sent: Vec::new(),
         ack: Vec::new(),
+        served: Vec::new(),
+        crash: None,
         proposes: None,
         after: world.cluster(after),
     };
 
     for &(broker, given, effect) in transcript {
         oracle.confirm(broker, given)?;
-        match input(given) {
-            Input::Message { .. } => step.message = oracle.body(given),
-            Input::Metadata(metadata) => step.metadata = Some(metadata.clone()),
+        step.crash = step.crash.or(input(given).crash);
+        match &input(given).call {
+            Call::Input(Input::Message { .. }) => step.message = oracle.body(given),
+            Call::Input(Input::Metadata(metadata)) => step.metadata = Some(metadata.clone()),
+            Call::Input(Input::Timer { .. }) => *step.ticks.get_or_insert(0) += 1,
+            Call::Read { read } => step.read = Some(*read),
             _ => {}
         }
 
@@ -235,9 +291,11 @@ fn step(
             step.sent.extend(oracle.body(message).map(|body| Sent { from, to, body }));
         }
         step.ack.extend(&deeds.ack);
+        step.served.extend(&deeds.served);
         if let Some(proposal) = &deeds.propose {
             step.proposes = Some(proposal.isr.clone());
         }
     }
+    step.ticks.take_if(|ticks| *ticks == 1);
     Ok(step)
 }

@@ -5,6 +5,8 @@
 //! the others hear nothing. Most walks go on from a *landmark*: a state of an earlier walk, in
 //! which some broker was in a rare situation.
 
+mod clients;
+mod elections;
 mod mood;
 mod rounds;
 mod situations;
@@ -15,22 +17,24 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use klog_trace::action::Node;
 use klog_trace::searched::{Action, View};
 use levelwise::walks::{FAILURE_COST, Landmarks, Random};
+use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
 use crate::judge::Judge;
 use crate::oracle::Halted;
-use crate::recovery::{Outcome, recovery};
+use crate::recovery::Sought;
 use crate::script::{Setting, Way, try_step};
 use crate::world::{State, World};
+use elections::Campaigns;
 use mood::Mood;
-use rounds::Campaigns;
 use situations::{Past, is_at_stake, situations};
 
 /// A walk's step is this much more work than that of an exhaustive search.
 const WORK_OF_A_STEP: u64 = 4;
 
-/// Attempts to recover get one part in this many of the work.
-const RECOVERY_SHARE: u64 = 10;
+/// The attempts at each kind of goal get one part in this many of the work, or twice as much if
+/// there is only one kind.
+const RECOVERY_SHARE: u64 = 20;
 
 /// Where a walk is, and how it has got there.
 #[derive(Clone, Default)]
@@ -49,9 +53,12 @@ struct Held {
     message: u32,
     /// How many reigns had begun when it was sent.
     reigns: usize,
+    /// The read that it may confirm, or 0.
+    read: u8,
 }
 
 /// What ends a walk early.
+#[derive(Clone, Copy)]
 enum End {
     TooLong,
     Violation,
@@ -68,14 +75,15 @@ pub struct Walker<'a> {
     trail: Trail,
     mood: Mood,
     landmarks: Landmarks<Trail>,
-    /// The landmarks in which a committed entry is at stake.
+    /// The landmarks in which a committed entry is at stake, or a read could be stale.
     at_stake: Landmarks<Trail>,
     campaigns: Campaigns,
-    work_of_recoveries: u64,
-    /// How often a timer may have to fire before anything shows.
-    pub ticks: usize,
+    /// One bit for each broker that the current round keeps in the dark.
+    shunned: u8,
+    sought: Sought,
+    /// The work that has gone into each kind of goal.
+    recoveries: FxHashMap<&'static str, u64>,
     pub longest: usize,
-    pub seeks_stalls: bool,
     pub walks: u64,
     /// The path to the first stall. The walks go on after it, since a loss says more.
     pub stall: Option<Way>,
@@ -94,10 +102,10 @@ impl<'a> Walker<'a> {
             landmarks: Landmarks::default(),
             at_stake: Landmarks::default(),
             campaigns: Campaigns::default(),
-            work_of_recoveries: 0,
-            ticks: 1,
+            shunned: 0,
+            sought: setting.sought,
+            recoveries: FxHashMap::default(),
             longest: usize::MAX,
-            seeks_stalls: true,
             walks: 0,
             stall: None,
         })
@@ -115,18 +123,24 @@ impl<'a> Walker<'a> {
         self.walks += 1;
         self.world.oracle.spend(WORK_OF_A_STEP * (10 + self.world.steps - steps));
 
-        match ending {
+        match self.ending(ending)? {
+            None => self.recover(),
+            violation => Ok(violation),
+        }
+    }
+
+    fn ending(&self, walked: Walking) -> Result<Option<Way>, Halted> {
+        match walked {
             Break(End::Violation) => Ok(Some(Way::Violation(self.trail.path.clone()))),
             Break(End::Halted) => Err(Halted),
-            Break(End::TooLong) | Continue(()) => {
-                self.world.oracle.check()?;
-                self.recover()
-            }
+            Break(End::TooLong) | Continue(()) => self.world.oracle.check().map(|()| None),
         }
     }
 
     fn wander(&mut self) -> Walking {
-        self.mood = Mood::random(&mut self.random);
+        self.shunned = 0;
+        self.mood =
+            Mood::random(&mut self.random, &self.world.oracle.wants, self.world.size.brokers);
 
         let most_rounds = if !self.at_stake.is_empty() && self.chance(20) {
             self.trail = self.at_stake.pick(&mut self.random).clone();
@@ -142,21 +156,32 @@ impl<'a> Walker<'a> {
         (0..=self.random.below(most_rounds)).try_for_each(|_| self.round())
     }
 
-    /// Ends the failures where the walk has ended, unless that has had its share of the work.
+    /// Ends the failures where the walk has ended, for each kind of goal that has work left.
     fn recover(&mut self) -> Result<Option<Way>, Halted> {
-        let work = self.world.oracle.work();
-        let is_due = self.work_of_recoveries * RECOVERY_SHARE <= work;
-        if !(self.seeks_stalls && is_due && self.stall.is_none()) {
-            return Ok(None);
-        }
-        let attempt = recovery(&mut self.world, &self.trail.state)?;
-        self.work_of_recoveries += self.world.oracle.work() - work;
+        let goals = self.sought.goals(&self.world, &self.trail.state);
+        let share = if goals.len() == 1 { RECOVERY_SHARE / 2 } else { RECOVERY_SHARE };
+        for kind in goals.chunk_by(|one, next| one.property() == next.property()) {
+            let work = self.world.oracle.work();
+            let spent = self.recoveries.get(kind[0].property()).copied().unwrap_or(0);
+            if spent * share > work || self.stall.is_some() {
+                continue;
+            }
+            // What the rounds have left on the links would bring most brokers up to date.
+            let lost = if self.chance(50) { self.lose_mail() } else { Continue(()) };
+            if let violation @ Some(_) = self.ending(lost)? {
+                return Ok(violation);
+            }
 
-        let path = self.trail.path.clone();
-        match attempt.outcome {
-            Outcome::Recovered => {}
-            Outcome::Wrong => return Ok(Some(Way::Violation([path, attempt.path].concat()))),
-            Outcome::Stalled | Outcome::Undecided => self.stall = Some(Way::Stall(path)),
+            let goal = self.random.pick(kind);
+            let mut goals = self.sought.goals(&self.world, &self.trail.state);
+            goals.retain(|it| *it == goal);
+            let miss = self.sought.first_miss(&mut self.world, &self.trail.state, &goals)?;
+            self.recoveries.insert(goal.property(), spent + self.world.oracle.work() - work);
+
+            match miss.map(|miss| miss.after(self.trail.path.clone())) {
+                violation @ Some(Way::Violation(_)) => return Ok(violation),
+                stall => self.stall = stall,
+            }
         }
         Ok(None)
     }
@@ -167,11 +192,18 @@ impl<'a> Walker<'a> {
             return Break(End::TooLong);
         }
         let before = self.trail.state;
-        match try_step(&mut self.world, &before, action) {
-            Ok(Some(after)) => self.trail.state = after,
+        self.world.writes = 0;
+        let after = match try_step(&mut self.world, &before, action) {
+            Ok(Some(after)) => after,
             Ok(None) => return Continue(false),
             Err(Halted) => return Break(End::Halted),
+        };
+        if let Some(doom) = self.doom_for(action, &after)
+            && self.step(doom)?
+        {
+            return self.step(action);
         }
+        self.trail.state = after;
         self.trail.path.push(action);
 
         if self.judge.finding(&self.world, Some(&before), &self.trail.state).is_some() {
@@ -183,10 +215,24 @@ impl<'a> Walker<'a> {
         Continue(true)
     }
 
+    /// Perhaps a crash at one of the writes of a step. It matters most if the step also sends.
+    fn doom_for(&mut self, action: Action, after: &State) -> Option<Action> {
+        let writes = self.world.writes.min(self.world.oracle.wants.writes.into());
+        let before = &self.trail.state;
+        let broker = action.broker().filter(|_| writes > 0 && before.doom.is_none())?;
+        let sends = self.world.ids().any(|to| before.link(broker, to) != after.link(broker, to));
+
+        let odds = if sends || writes > 1 { self.mood.dooms } else { self.mood.dooms / 4 };
+        let is_doomed = !action.is_failure() && self.chance(odds);
+        is_doomed.then(|| Action::Doom { broker, kept: self.random.below(writes as usize) as u8 })
+    }
+
     /// Landmarks are sorted into levels, mainly by their number of reigns.
     fn leave_landmark(&mut self) {
-        let cost = FAILURE_COST * self.reigns() + self.trail.path.len() / (3 + self.ticks);
-        let landmarks = if self.is_at_stake() { &mut self.at_stake } else { &mut self.landmarks };
+        let ticks = if self.world.oracle.wants.clock { self.world.ticks.into() } else { 1 };
+        let cost = FAILURE_COST * self.reigns() + self.trail.path.len() / (3 + ticks);
+        let is_urgent = self.is_at_stake() || self.stale_leader().is_some();
+        let landmarks = if is_urgent { &mut self.at_stake } else { &mut self.landmarks };
         let situations = situations(&self.world, &self.trail);
         landmarks.visit(&situations, cost, || self.trail.clone());
     }
@@ -203,15 +249,12 @@ impl<'a> Walker<'a> {
         self.world.history(&self.trail.state).reigns.len()
     }
 
+    /// Whether a broker lacks a committed entry.
+    fn lacks(&self, id: Node) -> bool {
+        self.world.history(&self.trail.state).is_ahead_of(self.view(id))
+    }
+
     fn is_at_stake(&self) -> bool {
         is_at_stake(&self.world, &self.trail.state)
-    }
-}
-
-/// Guesses [`Walker::ticks`] from a path that has elected a leader or committed a write.
-pub fn ticks_in(path: &[Action]) -> usize {
-    match path.iter().filter(|action| matches!(action, Action::Timer { .. })).count() {
-        0..=4 => 1,
-        timers => 2 * timers,
     }
 }

@@ -5,16 +5,22 @@
 //! before that may still arrive, until the receiver notices the break. What a broker sends before
 //! it has noticed is lost.
 
-use klog_trace::action::{CONTROLLER, Node};
-use klog_trace::searched::{Action, Cluster, MOST_BROKERS, Metadata, Size, View};
-use levelwise::prefetch;
+mod clock;
+mod enabled;
+mod members;
+mod pieces;
+mod step;
+
+use klog_trace::action::Node;
+use klog_trace::searched::{Cluster, MOST_BROKERS, Metadata, Size, View};
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
 use crate::history::History;
-use crate::oracle::{Broker, Deeds, Effect, Halted, Oracle};
-use crate::program::{Input, Print};
-use crate::reach::Reach;
+use crate::oracle::{Broker, Effect, Halted, LARGEST_MAX, Oracle};
+use crate::reach::{MOST_NAMES, Reach};
+pub use clock::Clock;
+use pieces::Event;
 
 /// The place in a link at which its connection has broken.
 pub const BREAK: u32 = u32::MAX;
@@ -26,9 +32,6 @@ pub const LINK_CAPACITY: usize = 32;
 
 /// The most that it holds in a fair run. Any more are a flood.
 pub const FLOOD: usize = 250;
-
-/// A world tells the oracle of its work after this many steps.
-const STEPS_AT_ONCE: u64 = 256;
 
 /// The controller's state. Bit 0 of `isr` stands for broker 1. Without a controller it is empty.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -54,9 +57,30 @@ pub struct State {
     pub records: u8,
     pub failures: u8,
     pub timers: u16,
+    pub reads: u8,
+    /// Four bits for each of the operator's actions.
+    pub actions: u32,
+    pub clock: u32,
+    /// The broker that is about to crash, with the writes of a step that it completes.
+    pub doom: Option<(Node, u8)>,
+    /// One bit for each broker that stays down.
+    pub down: u8,
 }
 
 impl State {
+    /// How often an operator has taken this action.
+    pub fn times(&self, action: u8) -> u8 {
+        (self.actions >> (4 * action)) as u8 & LARGEST_MAX
+    }
+
+    fn all_actions(&self) -> u8 {
+        (0..MOST_NAMES as u8).map(|action| self.times(action)).sum()
+    }
+
+    pub fn is_up(&self, broker: Node) -> bool {
+        self.down & bit(broker) == 0
+    }
+
     pub fn link(&self, from: Node, to: Node) -> u32 {
         self.links[usize::from(to) - 1][usize::from(from)]
     }
@@ -88,6 +112,8 @@ pub struct World<'a> {
     /// In the *kind world*, a broker gets only the newest metadata, and both ends of a link notice
     /// a break at once.
     pub is_kind: bool,
+    /// How often a timer may have to fire before anything shows.
+    pub ticks: u16,
     /// A world that takes only a few steps builds no table of effects.
     pub is_brief: bool,
     /// If this is set, it collects each question that a step asks, with its answer.
@@ -97,6 +123,8 @@ pub struct World<'a> {
     /// What has happened in the steps so far.
     pub reach: Reach,
     pub steps: u64,
+    /// How many writes the last input has led to.
+    pub writes: u32,
     /// Each known input with its effect, ascending, by the number of the broker's state.
     effects: Vec<SmallVec<(u32, Effect), 4>>,
     /// A queue with an input added.
@@ -106,19 +134,6 @@ pub struct World<'a> {
     inputs: FxHashMap<Event, u32>,
     /// A history after an effect.
     continued: FxHashMap<(u32, Effect), u32>,
-}
-
-/// An input that does not come from a broker.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-enum Event {
-    Start,
-    Metadata(Image),
-    Produce(u8),
-    CheckLag(Node),
-    Disconnected(Node),
-    Restart,
-    PowerLoss,
-    Timer(u8),
 }
 
 pub fn bit(broker: Node) -> u8 {
@@ -152,11 +167,13 @@ impl<'a> World<'a> {
             oracle,
             size,
             is_kind,
+            ticks: 1,
             is_brief: false,
             transcript: None,
             capacity: LINK_CAPACITY,
             reach: Reach::default(),
             steps: 0,
+            writes: 0,
             effects: Vec::new(),
             added: FxHashMap::default(),
             removed: FxHashMap::default(),
@@ -196,7 +213,7 @@ impl<'a> World<'a> {
     }
 
     pub fn leader(&self, state: &State) -> Option<Node> {
-        self.ids().find(|id| self.is_leader(state, *id))
+        self.ids().find(|id| self.is_leader(state, *id) && state.is_up(*id))
     }
 
     /// Takes steps that do not count as reached.
@@ -229,401 +246,5 @@ impl<'a> World<'a> {
             self.publish(&mut state, Image { leader: 1, isr, ..Image::default() })?;
         }
         Ok(state)
-    }
-}
-
-/// What is enabled.
-impl World<'_> {
-    /// Lists every action. Each broker's steps come together, and the failures come last.
-    pub fn actions(&self, state: &State, each: &mut impl FnMut(Action)) {
-        for broker in self.ids() {
-            for from in 0..=self.size.brokers {
-                self.arrivals(state, from, broker, each);
-            }
-            self.initiatives(state, broker, each);
-        }
-        self.acceptances(state, each);
-        self.failures(state, each);
-    }
-
-    /// Lists what a broker can take from one link. The most usual comes last.
-    pub fn arrivals(&self, state: &State, from: Node, to: Node, each: &mut impl FnMut(Action)) {
-        let queue = self.queue(state.link(from, to));
-        if from == CONTROLLER {
-            for behind in (0..queue.len() as u8).rev() {
-                each(Action::Metadata { broker: to, behind });
-            }
-            return;
-        }
-
-        if queue.contains(&BREAK) {
-            each(Action::Notice { broker: to, peer: from });
-        }
-        for place in self.deliverable(queue) {
-            each(Action::Deliver { from, to, place });
-        }
-    }
-
-    /// The places of the distinct messages that can arrive next.
-    fn deliverable(&self, queue: &[u32]) -> impl Iterator<Item = u8> {
-        let window = if self.oracle.wants.reordering { queue.len() } else { queue.len().min(1) };
-        let open = (0..window).take_while(|place| queue[*place] != BREAK);
-        open.filter(|&place| place == 0 || queue[place - 1] != queue[place])
-            .map(|place| place as u8)
-    }
-
-    pub fn initiatives(&self, state: &State, broker: Node, each: &mut impl FnMut(Action)) {
-        if state.records < self.size.records && self.view(state, broker).leads.is_some() {
-            each(Action::Produce { broker });
-        }
-        if state.timers < self.size.timers {
-            for timer in 0..self.oracle.wants.timers.len() as u8 {
-                each(Action::Timer { broker, timer });
-            }
-        }
-    }
-
-    #[expect(clippy::unused_self, reason = "it is one of the lists of a world")]
-    pub fn acceptances(&self, state: &State, each: &mut impl FnMut(Action)) {
-        let mut proposals = state.proposals;
-        while proposals != 0 {
-            each(Action::ChangeIsr { isr: proposals.trailing_zeros() as u8 });
-            proposals &= proposals - 1;
-        }
-    }
-
-    pub fn failures(&self, state: &State, each: &mut impl FnMut(Action)) {
-        if state.failures >= self.size.failures {
-            return;
-        }
-        let wants = &self.oracle.wants;
-        let image = state.image;
-
-        for broker in self.ids() {
-            self.successors(image, broker, |elects| each(Action::Restart { broker, elects }));
-            if wants.power_losses {
-                let image = image.without(broker);
-                self.successors(image, broker, |elects| each(Action::PowerLoss { broker, elects }));
-            }
-            if image.has(broker) && broker != image.leader {
-                each(Action::Elect { leader: broker, drops_old: false });
-                each(Action::Elect { leader: broker, drops_old: true });
-            }
-
-            let checks_lag = wants.controller && self.view(state, broker).leads.is_some();
-            for peer in self.ids().filter(|peer| *peer != broker) {
-                if checks_lag {
-                    each(Action::CheckLag { leader: broker, follower: peer });
-                }
-                if broker < peer {
-                    each(Action::Cut { one: broker, other: peer });
-                }
-                if wants.duplicates {
-                    for place in self.deliverable(self.queue(state.link(peer, broker))) {
-                        each(Action::Duplicate { from: peer, to: broker, place });
-                    }
-                }
-            }
-        }
-    }
-
-    /// Lists whom the controller can elect when a broker dies. Only the leader needs a successor.
-    fn successors(&self, image: Image, dead: Node, mut each: impl FnMut(Option<Node>)) {
-        if dead != image.leader {
-            return each(None);
-        }
-        for member in self.ids().filter(|member| image.has(*member)) {
-            each(Some(member));
-        }
-    }
-}
-
-/// What a step does.
-impl<'a> World<'a> {
-    /// Takes an action, which may go beyond the budgets.
-    pub fn take(&mut self, state: &mut State, action: Action) -> Stepped {
-        if action.is_failure() {
-            state.failures = state.failures.saturating_add(1);
-        }
-        self.steps += 1;
-        if self.steps.is_multiple_of(STEPS_AT_ONCE) {
-            self.oracle.spend(STEPS_AT_ONCE);
-        }
-        let image = state.image;
-
-        match action {
-            Action::Metadata { broker, behind } => {
-                let place = self.queue(state.link(CONTROLLER, broker)).len() as u8 - 1 - behind;
-                let metadata = self.remove(state.link_mut(CONTROLLER, broker), 0, place);
-                self.tell(state, broker, metadata).map(drop)
-            }
-            Action::Deliver { from, to, place } => {
-                let message = self.remove(state.link_mut(from, to), place, place);
-                self.reach.overtakings += u64::from(place > 0);
-                self.tell(state, to, message).map(drop)
-            }
-            Action::Notice { broker, peer } => self.notice(state, broker, peer),
-            Action::Produce { broker } => {
-                state.records += 1;
-                self.raise(state, broker, Event::Produce(state.records))
-            }
-            Action::Timer { broker, timer } => {
-                let before = *state;
-                self.raise(state, broker, Event::Timer(timer))?;
-                if *state != before {
-                    state.timers = state.timers.saturating_add(1);
-                }
-                Ok(())
-            }
-            Action::ChangeIsr { isr } => self.change(state, Image { isr, ..image }),
-
-            Action::CheckLag { leader, follower } => {
-                self.raise(state, leader, Event::CheckLag(follower))
-            }
-            Action::Duplicate { from, to, place } => {
-                let message = self.queue(state.link(from, to))[usize::from(place)];
-                self.reach.duplicates += u64::from(self.tell(state, to, message)?.is_change);
-                Ok(())
-            }
-            Action::Cut { one, other } => self.cut(state, one, other),
-            Action::Elect { leader, drops_old } => {
-                let image = if drops_old { image.without(image.leader) } else { image };
-                self.change(state, image.electing(Some(leader)))
-            }
-            Action::Restart { broker, elects } => {
-                self.restart(state, broker, Event::Restart)?;
-                if elects.is_some() { self.change(state, image.electing(elects)) } else { Ok(()) }
-            }
-            Action::PowerLoss { broker, elects } => {
-                self.restart(state, broker, Event::PowerLoss)?;
-                if !self.oracle.wants.controller {
-                    return Ok(());
-                }
-                // The new version also voids any proposal that would add the broker again. The
-                // broker registers before it runs, so it gets no older metadata.
-                *state.link_mut(CONTROLLER, broker) = EMPTY;
-                self.change(state, image.without(broker).electing(elects))
-            }
-        }
-    }
-
-    fn cut(&mut self, state: &mut State, one: Node, other: Node) -> Stepped {
-        self.break_link(state, one, other)?;
-        self.break_link(state, other, one)?;
-        if self.is_kind {
-            self.notice(state, one, other)?;
-            self.notice(state, other, one)?;
-        }
-        Ok(())
-    }
-
-    fn break_link(&mut self, state: &mut State, from: Node, to: Node) -> Stepped {
-        if self.queue(state.link(from, to)).last() == Some(&BREAK) {
-            return Ok(());
-        }
-        self.add(state, from, to, BREAK)
-    }
-
-    fn notice(&mut self, state: &mut State, broker: Node, peer: Node) -> Stepped {
-        let link = state.link_mut(peer, broker);
-        let place = self.queue(*link).iter().position(|input| *input == BREAK);
-        self.remove(link, 0, place.expect("the link has broken") as u8);
-        self.raise(state, broker, Event::Disconnected(peer))
-    }
-
-    /// The new process has no connections, and gets the newest metadata later.
-    fn restart(&mut self, state: &mut State, broker: Node, event: Event) -> Stepped {
-        state.links[usize::from(broker) - 1].fill(EMPTY);
-        for peer in self.ids().filter(|peer| *peer != broker) {
-            self.break_link(state, broker, peer)?;
-            if self.is_kind {
-                self.notice(state, peer, broker)?;
-            }
-        }
-
-        if self.oracle.wants.controller && state.image.leader != broker {
-            let metadata = self.input(Event::Metadata(state.image));
-            self.add(state, CONTROLLER, broker, metadata)?;
-        }
-        self.raise(state, broker, event)
-    }
-
-    fn change(&mut self, state: &mut State, image: Image) -> Stepped {
-        let version = image.version.checked_add(1).ok_or(Refusal::Overflow)?;
-        self.publish(state, Image { version, ..image })
-    }
-
-    fn publish(&mut self, state: &mut State, image: Image) -> Stepped {
-        state.image = image;
-        state.proposals = 0;
-
-        let metadata = self.input(Event::Metadata(image));
-        for broker in self.ids() {
-            if self.is_kind {
-                *state.link_mut(CONTROLLER, broker) = EMPTY;
-            }
-            self.add(state, CONTROLLER, broker, metadata)?;
-        }
-        Ok(())
-    }
-
-    fn raise(&mut self, state: &mut State, broker: Node, event: Event) -> Stepped {
-        let input = self.input(event);
-        let deeds = self.tell(state, broker, input)?;
-
-        let count = match event {
-            Event::CheckLag(_) => &mut self.reach.lag_checks,
-            Event::Disconnected(_) => &mut self.reach.broken_links,
-            Event::Restart => &mut self.reach.restarts,
-            Event::PowerLoss => &mut self.reach.power_losses,
-            Event::Timer(timer) => &mut self.reach.timers[usize::from(timer)],
-            Event::Start | Event::Metadata(_) | Event::Produce(_) => return Ok(()),
-        };
-        *count += u64::from(deeds.is_change);
-        Ok(())
-    }
-
-    /// Gives a broker an input, and carries out what it does.
-    fn tell(&mut self, state: &mut State, broker: Node, input: u32) -> Result<&'a Deeds, Refusal> {
-        let slot = &mut state.brokers[usize::from(broker) - 1];
-        let effect = self.effect(*slot, input)?;
-        *slot = effect.broker;
-        let deeds = &self.oracle.deeds.get(effect.deeds).value;
-
-        for &(to, message) in &deeds.send {
-            let is_connected = !self.queue(state.link(to, broker)).contains(&BREAK);
-            if is_connected {
-                self.add(state, broker, to, message)?;
-            }
-        }
-        if let Some(proposal) = &deeds.propose
-            && proposal.version == state.image.version
-            && broker == state.image.leader
-        {
-            state.proposals |= 1 << proposal.isr.iter().fold(0, |isr, member| isr | bit(*member));
-        }
-
-        self.reach.truncations += u64::from(deeds.truncates);
-        if deeds.takes_the_lead || deeds.commits {
-            self.witness(state, broker, effect);
-        }
-        Ok(deeds)
-    }
-
-    /// Notes a new reign or a commit.
-    fn witness(&mut self, state: &mut State, broker: Node, effect: Effect) {
-        let oracle = self.oracle;
-        let deeds = &oracle.deeds.get(effect.deeds).value;
-        let (before, view) = (self.history(state), self.view(state, broker));
-        state.history = *self.continued.entry((state.history, effect)).or_insert_with(|| {
-            oracle.histories.intern(before.after(broker, view, &deeds.ack, &oracle.wants))
-        });
-
-        self.reach.elections += u64::from(deeds.takes_the_lead);
-        self.reach.acknowledgements += deeds.ack.len() as u64;
-        if deeds.commits {
-            let is_successor = self.is_leader(state, broker) && before.had_another_leader(broker);
-            let has_commits = |id| self.view(state, id).committed() > 0;
-            let is_compared =
-                has_commits(broker) && self.ids().any(|id| id != broker && has_commits(id));
-            self.reach.commits_after_a_failover += u64::from(is_successor);
-            self.reach.comparisons += u64::from(is_compared);
-        }
-    }
-}
-
-/// The pieces of a step, each of which is worked out once.
-impl World<'_> {
-    fn effect(&mut self, broker: u32, input: u32) -> Result<Effect, Halted> {
-        let known = self.effects.get(broker as usize).map_or(&[][..], |known| known);
-        let effect = match known.binary_search_by_key(&input, |(given, _)| *given) {
-            Ok(place) => known[place].1,
-            Err(_) if self.is_brief => self.oracle.effect(broker, input)?,
-            Err(place) => self.learn(broker, input, place)?,
-        };
-        if let Some(transcript) = &mut self.transcript {
-            transcript.push((broker, input, effect));
-        }
-        Ok(effect)
-    }
-
-    #[cold]
-    fn learn(&mut self, broker: u32, input: u32, place: usize) -> Result<Effect, Halted> {
-        let effect = self.oracle.effect(broker, input)?;
-        let index = broker as usize;
-        self.effects.resize_with(self.effects.len().max(index + 1), SmallVec::new);
-        self.effects[index].insert(place, (input, effect));
-        Ok(effect)
-    }
-
-    /// Begins to load what is known of a broker's state into the processor's cache.
-    pub fn expect(&self, broker: u32) {
-        prefetch(self.oracle.brokers.get(broker));
-        if let Some(known) = self.effects.get(broker as usize) {
-            prefetch(known);
-        }
-    }
-
-    fn input(&mut self, event: Event) -> u32 {
-        if let Some(number) = self.inputs.get(&event) {
-            return *number;
-        }
-        let input: Input<Print> = match event {
-            Event::Start => Input::Start { brokers: self.ids().collect() },
-            Event::Metadata(image) => Input::Metadata(image.metadata()),
-            Event::Produce(record) => Input::Produce { record },
-            Event::CheckLag(follower) => Input::CheckLag { follower },
-            Event::Disconnected(peer) => Input::Disconnected { peer },
-            Event::Restart => Input::Restart,
-            Event::PowerLoss => Input::PowerLoss,
-            Event::Timer(timer) => {
-                Input::Timer { name: self.oracle.wants.timers[usize::from(timer)].clone() }
-            }
-        };
-        *self.inputs.entry(event).or_insert(self.oracle.inputs.intern(input))
-    }
-
-    fn add(&mut self, state: &mut State, from: Node, to: Node, input: u32) -> Stepped {
-        let link = state.link_mut(from, to);
-        if self.queue(*link).len() >= self.capacity {
-            return Err(Refusal::Overflow);
-        }
-        *link = match self.added.get(&(*link, input)) {
-            Some(longer) => *longer,
-            None => self.lengthen(*link, input, from),
-        };
-        Ok(())
-    }
-
-    #[cold]
-    fn lengthen(&mut self, number: u32, input: u32, from: Node) -> u32 {
-        let Oracle { queues, inputs, wants, .. } = self.oracle;
-        let mut queue = queues.get(number).value.clone();
-
-        // Messages that can overtake each other are kept in one order, so that states merge.
-        let mut place = queue.len();
-        if wants.reordering && from != CONTROLLER && input != BREAK {
-            let goes_after = |other: &&u32| {
-                **other != BREAK && inputs.get(**other).mark > inputs.get(input).mark
-            };
-            place -= queue.iter().rev().take_while(goes_after).count();
-        }
-        queue.insert(place, input);
-        *self.added.entry((number, input)).or_insert(queues.intern(queue))
-    }
-
-    /// Removes the inputs from `first` to `last` from a link, and returns the last.
-    fn remove(&mut self, link: &mut u32, first: u8, last: u8) -> u32 {
-        let queue = self.queue(*link);
-        let (start, end) = (usize::from(first), usize::from(last));
-
-        *link = match queue.len() {
-            1 => EMPTY,
-            _ => *self.removed.entry((*link, first, last)).or_insert_with(|| {
-                let rest = queue[..start].iter().chain(&queue[end + 1..]);
-                self.oracle.queues.intern(rest.copied().collect())
-            }),
-        };
-        queue[end]
     }
 }

@@ -43,7 +43,7 @@ fn serve(args: &Explore) -> Result<(), String> {
     let library = WithCode::new(Models::new(first.name, first.scope()));
     let page = match args.trace.as_deref().map(load_any).transpose()? {
         Some(AnyTrace::Model(trace)) => format!("?of={}&with={CODE}", library.import(&trace)?),
-        Some(AnyTrace::Searched(trace)) => server.open_searched(trace),
+        Some(AnyTrace::Searched(trace)) => server.open_searched(*trace),
         None => format!("?of={}&rules=klog&with={CODE}", first.name),
     };
     server.announce(&page)?;

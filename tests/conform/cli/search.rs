@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use clap::{ValueEnum, value_parser};
-use klog_blackbox::{Engine, Invariant, News, Plan, Report, Size, Subject, Trace};
+use klog_blackbox::{Engine, Goal, Invariant, News, Plan, Report, Size, Subject, Trace};
 use klog_check::cli::args::{count, size};
 use klog_check::cli::{handle_signals, ticker};
 use klog_trace::searched::MOST_BROKERS;
@@ -31,6 +31,9 @@ pub struct Args {
     /// Also check this, such as 'hw-in-log: all broker: hw <= leo' (`check help find`).
     #[arg(long, value_name = "NAME: EXPRESSION")]
     invariant: Vec<String>,
+    /// Do not look for this kind of stall, because it is known.
+    #[arg(long, value_name = "STALL", value_parser = Goal::PROPERTIES)]
+    accept: Vec<String>,
     /// Save the trace of a finding in this folder, for `conform replay --exec`.
     #[arg(long, value_name = "FOLDER")]
     record: Option<PathBuf>,
@@ -57,6 +60,14 @@ pub struct Args {
     #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(0..=10_000))]
     #[arg(help_heading = SIZE)]
     timers: Option<u16>,
+    /// How often a broker gets a read, if the replica has reads [default: 2].
+    #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(0..=20))]
+    #[arg(help_heading = SIZE)]
+    reads: Option<u8>,
+    /// How often an operator acts, if the replica has actions [default: 2].
+    #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(0..=20))]
+    #[arg(help_heading = SIZE)]
+    actions: Option<u8>,
 
     /// Stop each size after about this many distinct states.
     #[arg(long, value_name = "N", value_parser = count, help_heading = LIMITS)]
@@ -138,10 +149,16 @@ fn search(args: &Args) -> Result<u8, String> {
 }
 
 fn plan(args: &Args) -> Result<Plan, String> {
-    let is_set = args.brokers.or(args.records).or(args.failures).is_some() || args.timers.is_some();
+    let bounds = [args.brokers, args.records, args.failures, args.reads, args.actions];
+    let is_set = bounds.iter().any(Option::is_some) || args.timers.is_some();
     let usual =
         Size::of(args.brokers.unwrap_or(3), args.records.unwrap_or(1), args.failures.unwrap_or(1));
-    let size = is_set.then_some(Size { timers: args.timers.unwrap_or(usual.timers), ..usual });
+    let size = is_set.then_some(Size {
+        timers: args.timers.unwrap_or(usual.timers),
+        reads: args.reads.unwrap_or(usual.reads),
+        actions: args.actions.unwrap_or(usual.actions),
+        ..usual
+    });
 
     let engine = match args.engine {
         EngineName::Auto => Engine::Auto,
@@ -155,7 +172,8 @@ fn plan(args: &Args) -> Result<Plan, String> {
 
     let brokers = size.map_or(MOST_BROKERS as u8, |size| size.brokers);
     let parse = |text: &String| {
-        Invariant::parse(text, brokers).map_err(|error| format!("invalid invariant:\n{error}"))
+        Invariant::parse_with_facts(text, brokers)
+            .map_err(|error| format!("invalid invariant:\n{error}"))
     };
     Ok(Plan {
         size,
@@ -171,6 +189,7 @@ fn plan(args: &Args) -> Result<Plan, String> {
         threads: args.threads.count(),
         seed: args.seed,
         invariants: args.invariant.iter().map(parse).collect::<Result<_, _>>()?,
+        accepted: args.accept.clone(),
         is_kind: args.kind_world,
     })
 }

@@ -3,8 +3,8 @@
 mod command;
 
 use klog_blackbox::{
-    Ack, Engine, Finding, Input, Invariant, Letter, Output, Plan, Replica, Report, Size, Subject,
-    Verdict, View, Wants, assert_safe, replay,
+    Ack, Engine, Finding, Goal, Input, Invariant, Letter, Output, Plan, Replica, Report, Size,
+    Subject, Verdict, View, Wants, assert_safe, replay,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -235,7 +235,7 @@ fn subject(bug: Bug, world: u8) -> Subject {
 }
 
 fn plan(brokers: u8, records: u8, failures: u8) -> Plan {
-    let size = Size { brokers, records, failures, timers: 1 };
+    let size = Size { timers: 1, ..Size::of(brokers, records, failures) };
     Plan { size: Some(size), threads: 1, ..Plan::default() }
 }
 
@@ -281,7 +281,7 @@ fn each_kind_of_finding_is_found() {
         for engine in [Engine::Levelwise, Engine::Stateright, Engine::Walks] {
             let trace = search(&Plan { engine, ..plan(2, 2, 1) }, bug, 0).finding.unwrap();
             assert_eq!(trace.header.finding.property(), property, "{bug:?} by {engine:?}");
-            assert!(Finding::PROPERTIES.contains(&property));
+            assert!([&Finding::PROPERTIES[..], &Goal::PROPERTIES].concat().contains(&property));
 
             let text = trace.to_text();
             assert_eq!(klog_blackbox::Trace::from_bytes(text.as_bytes()).as_ref(), Ok(&trace));

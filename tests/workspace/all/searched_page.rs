@@ -54,7 +54,9 @@ fn no_finding_ends_well_even_if_its_last_step_acknowledges() {
     let invariant = Finding::Invariant { name: "small".into(), expression: "false".into() };
     let death = Finding::Death { broker: 2, how: "ended".into() };
 
-    for finding in [invariant, death, Finding::Stall { after: 0 }] {
+    for finding in
+        [invariant, death, Finding::Stall { after: 0, goal: klog_blackbox::Goal::CatchUp }]
+    {
         for steps in [0, 8] {
             let mut trace = loss();
             trace.steps.truncate(steps);

@@ -176,7 +176,7 @@ pub fn explore(command: &Explore) -> CommandResult {
                     };
                     format!("?of={}", models.import(&trace).map_err(refused)?)
                 }
-                AnyTrace::Searched(trace) => server.open_searched(trace),
+                AnyTrace::Searched(trace) => server.open_searched(*trace),
             },
         },
         None if is_default && command.model.scenario.is_none() => String::new(),

@@ -35,7 +35,7 @@ static EMBEDDED: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/traces.r
 pub enum AnyTrace {
     Model(Box<Trace>),
     /// What `conform search` has recorded of a user's own replica.
-    Searched(searched::Trace),
+    Searched(Box<searched::Trace>),
 }
 
 impl AnyTrace {
@@ -43,7 +43,7 @@ impl AnyTrace {
     pub fn parse(bytes: &[u8]) -> Result<Self, String> {
         // A first line that is cut off is no JSON, but still tells its format.
         if searched::Trace::is_in(bytes) || bytes.starts_with(b"{\"search\":") {
-            return searched::Trace::from_bytes(bytes).map(Self::Searched);
+            return searched::Trace::from_bytes(bytes).map(|trace| Self::Searched(trace.into()));
         }
         Ok(Self::Model(Box::new(parse(bytes)?)))
     }

@@ -287,7 +287,7 @@ async fn open(
     let import = move |library: &dyn Library| {
         let page = match AnyTrace::parse(&text)? {
             AnyTrace::Model(trace) => format!("?of={}", library.import(&trace)?),
-            AnyTrace::Searched(trace) => recordings.keep(trace),
+            AnyTrace::Searched(trace) => recordings.keep(*trace),
         };
         Ok(format!("/{page}").into_response())
     };

@@ -5,7 +5,7 @@ use klog_trace::searched::{Action, Finding, Step, Trace};
 
 use super::{Canvas, Diagram, Point, middle};
 use crate::producer::Exchange;
-use crate::searched::{message, plain, view};
+use crate::searched::{message, name, view};
 use crate::text::values;
 
 /// The most characters of a label that the user has chosen.
@@ -53,9 +53,15 @@ fn draw_events(canvas: &mut Canvas, trace: &Trace) {
     for (row, step) in trace.steps.iter().enumerate() {
         let (node, peer) = match step.action {
             Action::Cut { one, other } => (one, other),
+            Action::Doom { broker, .. } | Action::Isolate { broker } => (broker, CONTROLLER),
+            Action::Wait => continue,
             action => (action.broker().unwrap_or(CONTROLLER), sender(action).unwrap_or(CONTROLLER)),
         };
-        let is_crash = matches!(step.action, Action::Restart { .. } | Action::PowerLoss { .. });
+        let is_crash = step.crash.is_some()
+            || matches!(
+                step.action,
+                Action::Restart { .. } | Action::PowerLoss { .. } | Action::Isolate { .. }
+            );
         let dies =
             row + 1 == trace.steps.len() && matches!(trace.header.finding, Finding::Death { .. });
         canvas.mark(row, node, peer, is_crash || dies, &label(trace, step));
@@ -65,6 +71,14 @@ fn draw_events(canvas: &mut Canvas, trace: &Trace) {
             records += 1;
             let label = format!("write v{records}");
             exchanged.push(Exchange { broker, is_request: true, label });
+        }
+        if let Some(read) = step.read {
+            let label = format!("read r{read}");
+            exchanged.push(Exchange { broker: node, is_request: true, label });
+        }
+        for served in &step.served {
+            let label = format!("r{} sees {}", served.read, served.end);
+            exchanged.push(Exchange { broker: node, is_request: false, label });
         }
         if !step.ack.is_empty() {
             let acknowledged: Vec<u8> = step.ack.iter().map(|ack| ack.record).collect();
@@ -129,6 +143,7 @@ fn reconnected(trace: &Trace, row: usize, node: Node, peer: Node) -> Option<usiz
         Action::Cut { one, other } => {
             is_seen_at_once && [(one, other), (other, one)].contains(&(node, peer))
         }
+        action if step.crash.is_some() && action.broker() == Some(node) => true,
         action => action == Action::Notice { broker: node, peer },
     })
 }
@@ -146,17 +161,20 @@ fn label(trace: &Trace, step: &Step) -> String {
             let kind = text.split('(').next().unwrap_or_default();
             short(kind)
         }
-        Action::Timer { timer, .. } => {
-            short(&plain(&trace.header.wants.timers[usize::from(timer)]))
-        }
+        Action::Timer { .. }
+        | Action::Ticks { .. }
+        | Action::Operate { .. }
+        | Action::Work { .. } => short(&name(trace, step.action)),
         Action::Metadata { .. } => "metadata".to_owned(),
         Action::Notice { peer, .. } => format!("b{peer} is cut"),
-        Action::Produce { .. } => String::new(),
+        Action::Produce { .. } | Action::Read { .. } | Action::Wait => String::new(),
         Action::ChangeIsr { .. } => "new ISR".to_owned(),
         Action::CheckLag { follower, .. } => format!("b{follower} lags"),
         Action::Cut { other, .. } => format!("cut to b{other}"),
         Action::Elect { leader, .. } => format!("elect b{leader}"),
         Action::Restart { .. } => "restart".to_owned(),
         Action::PowerLoss { .. } => "power".to_owned(),
+        Action::Doom { .. } => "failing".to_owned(),
+        Action::Isolate { .. } => "down".to_owned(),
     }
 }

@@ -11,7 +11,9 @@ use klog_trace::searched::MOST_BROKERS;
 use super::Greeting;
 use crate::program::{MANUAL, Print, UNBORN, Watch};
 
-const GREETING_PATIENCE: Duration = Duration::from_secs(120);
+/// A JVM loads its classes for the greeting, and for the first response.
+const FIRST_PATIENCE: Duration = Duration::from_secs(120);
+const PATIENCE: Duration = Duration::from_secs(10);
 
 /// The processes that no search is using. A JVM is too slow to start for each job.
 pub struct Pool {
@@ -25,8 +27,16 @@ pub struct Process {
     pub greeting: Greeting,
     /// With `keeps_state`, the state that each broker is in.
     pub live: [Print; MOST_BROKERS],
+    /// How long its next response may take.
+    pub patience: Duration,
     /// The error on its standard error arrives here when it has ended.
     pub last_words: Receiver<String>,
+}
+
+impl Process {
+    pub fn has_responded(&mut self) {
+        self.patience = PATIENCE;
+    }
 }
 
 impl Pool {
@@ -67,10 +77,16 @@ impl Pool {
 
         let mut pipe = Pipe::spawn(command, ("the replica", MANUAL), None)?;
         pipe.give_up_if(must_stop);
-        match pipe.receive::<Greeting>("its greeting", GREETING_PATIENCE) {
+        match pipe.receive::<Greeting>("its greeting", FIRST_PATIENCE) {
             Ok(greeting) => {
                 greeting.validate()?;
-                Ok(Process { pipe, greeting, live: [UNBORN; _], last_words })
+                Ok(Process {
+                    pipe,
+                    greeting,
+                    live: [UNBORN; _],
+                    patience: FIRST_PATIENCE,
+                    last_words,
+                })
             }
             Err(error) => Err(match death(pipe, &last_words) {
                 Some(how) => format!("the replica did not greet, but {how}; check its command"),

@@ -1,33 +1,25 @@
 //! Puts questions to the processes of a program.
 
-use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
 
 use klog_launch::pipe::shortened;
 use klog_trace::action::Node;
-use klog_trace::searched::{View, Wants};
+use klog_trace::searched::Wants;
 use levelwise::fingerprint::of_value;
-use rustc_hash::FxHashMap;
 use serde_json::Value;
 use serde_json::value::RawValue;
-use smallvec::SmallVec;
 
 use super::process::{Pool, Process, death};
 use super::texts::Texts;
 use super::{Question, Response};
+use crate::origins::{Origins, Step};
 use crate::program::{
-    Answer, Halt, Input, KeyOrder, Letter, Print, Program, Trouble, UNBORN, Watch, broken,
+    Answer, Given, Halt, KeyOrder, Letter, Print, Program, Trouble, UNBORN, Watch, broken,
 };
-
-const PATIENCE: Duration = Duration::from_secs(10);
 
 /// The questions that are in flight together have at most this many bytes, so that any pipe holds
 /// them.
 const IN_FLIGHT: usize = 8 << 10;
-
-/// How many states the search for a way from a live broker may visit.
-const DETOUR: usize = 48;
 
 pub struct Remote {
     pool: Arc<Pool>,
@@ -45,23 +37,8 @@ pub struct Remote {
 struct Memory {
     /// The states, the digests and the messages.
     texts: Texts,
-    /// With `keeps_state`, how each state was reached.
-    origins: FxHashMap<Print, Origin>,
-}
-
-struct Origin {
-    digest: Option<Print>,
-    /// The number of inputs on the shortest known way from the start.
-    distance: usize,
-    /// The steps that lead to the state. The first is on that way.
-    steps: SmallVec<(Print, Input<Print>), 1>,
-}
-
-/// An input, with the states before and after it.
-struct Step {
-    before: Print,
-    input: Input<Print>,
-    after: Option<Print>,
+    /// It is empty without `keeps_state`.
+    origins: Origins,
 }
 
 impl Remote {
@@ -95,7 +72,7 @@ impl Program for Remote {
         self.wants.clone()
     }
 
-    fn take(&self, broker: Node, state: Print, input: &Input<Print>) -> Result<Answer, Trouble> {
+    fn take(&self, broker: Node, state: Print, given: &Given) -> Result<Answer, Trouble> {
         let idle = self.idle.lock().expect("not poisoned").pop();
         let mut process = idle
             .map_or_else(|| self.pool.lend(&self.watch), Ok)
@@ -104,9 +81,9 @@ impl Program for Remote {
 
         let mut steps = Vec::new();
         if self.keeps_state {
-            steps = self.memory().way(process.live[index], state);
+            steps = self.memory().origins.way(process.live[index], state);
         }
-        steps.push(Step { before: state, input: input.clone(), after: None });
+        steps.push(Step { before: state, input: given.clone(), after: None });
 
         match self.ask(&mut process, broker, &steps) {
             Ok(answer) => {
@@ -135,9 +112,10 @@ impl Program for Remote {
 
     fn are_shuffled(&self, one: Print, other: Print) -> bool {
         let memory = self.memory();
-        let text = |state| match memory.origins.get(&state) {
-            Some(origin) => origin.digest,
-            None => (state != UNBORN).then_some(state),
+        let text = |state| match state {
+            _ if self.keeps_state => memory.origins.digest(state),
+            UNBORN => None,
+            _ => Some(state),
         };
         one != other
             && text(one)
@@ -161,14 +139,15 @@ impl Remote {
                     batch.extend([next, "\n"]);
                     sent += 1;
                 }
-                process.pipe.send(&batch, PATIENCE);
+                process.pipe.send(&batch, process.patience);
             }
             if self.is_skipped(step) {
                 continue;
             }
 
             let response =
-                process.pipe.response(line, PATIENCE).map_err(|line| self.error(line))?;
+                process.pipe.response(line, process.patience).map_err(|line| self.error(line))?;
+            process.has_responded();
             let answer = self.answer(response, broker, step)?;
             match step.after {
                 Some(expected) if answer.state == expected => {}
@@ -204,15 +183,16 @@ impl Remote {
         let texts = &self.memory().texts;
         let is_written = step.before != UNBORN && !self.keeps_state;
         let state = if is_written { texts.get(step.before) } else { RawValue::NULL };
-        let input = step.input.with_body(|body| texts.get(*body));
-        let question = Question { id, state, input, skip: self.is_skipped(step) };
+        let input = step.input.with_body(|body| texts.get(body));
+        let question =
+            Question { id, state, input, crash: step.input.crash, skip: self.is_skipped(step) };
         serde_json::to_string(&question).expect("a question is plain data")
     }
 
-    fn answer(&self, response: Response, broker: Node, step: &Step) -> Result<Answer, Trouble> {
-        let Response { state, digest, send, ack, propose, log, epochs, hw, leads } = response;
-        let log = log.into_iter().flatten().map(Option::unwrap_or_default).collect();
-        let view = View { log, epochs: epochs.unwrap_or_default(), hw, leads };
+    fn answer(&self, mut response: Response, broker: Node, step: &Step) -> Result<Answer, Trouble> {
+        let view = response.take_view();
+        let Response { state, digest, send, ack, propose, served, set, writes, .. } = response;
+        let digest = digest.filter(|_| step.input.crash.is_none());
 
         let mut memory = self.memory();
         let mut keep = |text| memory.texts.keep(text, self.key_order);
@@ -226,77 +206,26 @@ impl Remote {
             let state = of_value(&(digest, history, &view), broker.into());
             // A program that skips these responses must take the same course.
             if step.after != Some(state) {
-                memory.note(step, state, digest);
+                memory.origins.note(step, state, digest);
             }
             state
         } else {
             let problem = "responds without a `state`; add it, or greet with `keeps_state`";
             keep(state.ok_or_else(|| self.error(broken(problem)))?)
         };
-        let ack = ack.unwrap_or_default();
-        Ok(Answer { state, is_history, view, send, ack, propose, inputs: 1 })
-    }
-}
-
-impl Memory {
-    fn note(&mut self, step: &Step, after: Print, digest: Option<Print>) {
-        let distance = self.origins.get(&step.before).map_or(0, |origin| origin.distance) + 1;
-        let new = || Origin { digest, distance, steps: SmallVec::new() };
-        let origin = self.origins.entry(after).or_insert_with(new);
-
-        let is_known = origin.steps.iter().any(|(before, _)| *before == step.before);
-        if distance < origin.distance {
-            origin.distance = distance;
-            origin.steps.insert(0, (step.before, step.input.clone()));
-        } else if !is_known && step.before != after {
-            origin.steps.push((step.before, step.input.clone()));
-        }
-    }
-
-    /// The steps that bring a live broker into a state: from where it is if that is near, and
-    /// otherwise from the start.
-    fn way(&self, live: Print, goal: Print) -> Vec<Step> {
-        if goal == live || goal == UNBORN {
-            return Vec::new();
-        }
-        self.way_between(live, goal).unwrap_or_else(|| {
-            let mut way = Vec::new();
-            let mut reached = goal;
-            while reached != UNBORN {
-                let (before, input) = self.origins[&reached].steps[0].clone();
-                way.push(Step { before, input, after: Some(reached) });
-                reached = before;
-                if reached == live {
-                    break;
-                }
-            }
-            way.reverse();
-            way
+        let set = set.into_iter().flatten().map(|(name, time)| (name, time.map(Into::into)));
+        Ok(Answer {
+            state,
+            is_history,
+            view,
+            send,
+            ack: ack.unwrap_or_default(),
+            propose,
+            served: served.unwrap_or_default(),
+            set: set.collect(),
+            writes: writes.unwrap_or(0),
+            inputs: 1,
         })
-    }
-
-    /// Searches backwards, breadth first.
-    fn way_between(&self, live: Print, goal: Print) -> Option<Vec<Step>> {
-        let mut onward: FxHashMap<Print, (&Input<Print>, Print)> = FxHashMap::default();
-        let mut queue = VecDeque::from([goal]);
-        while !onward.contains_key(&live) {
-            let after =
-                queue.pop_front().filter(|after| *after != UNBORN && onward.len() < DETOUR)?;
-            for (before, input) in self.origins[&after].steps.iter().rev().take(DETOUR) {
-                if *before != goal && !onward.contains_key(before) {
-                    onward.insert(*before, (input, after));
-                    queue.push_back(*before);
-                }
-            }
-        }
-
-        let mut way = Vec::new();
-        let mut before = live;
-        while let Some(&(input, after)) = onward.get(&before) {
-            way.push(Step { before, input: input.clone(), after: Some(after) });
-            before = after;
-        }
-        Some(way)
     }
 }
 

@@ -42,7 +42,9 @@ impl Cluster {
         let checker = model.checker().threads(1).finish_when(ending).spawn_bfs().join();
 
         let path_to = |property| checker.discovery(property).map(Path::into_actions);
-        let way = path_to("safe").map(Way::Violation).or_else(|| path_to("live").map(Way::Stall));
+        let way = path_to("safe")
+            .map(Way::Violation)
+            .or_else(|| path_to("live").map(|path| Way::Stall(path, None)));
         let bound = plain.cluster.halted().or(*plain.bound.lock().expect("not poisoned"));
         let reach = *plain.reach.lock().expect("not poisoned");
         Exhausted {
@@ -84,7 +86,7 @@ impl Plain {
     }
 
     fn is_live(&self, (state, _): &Reached) -> bool {
-        !self.cluster.seeks_stalls || !matches!(is_stalled(&mut self.world(), state), Ok(true))
+        !matches!(is_stalled(&mut self.world(), state, self.cluster.setting.sought), Ok(true))
     }
 }
 

@@ -15,7 +15,10 @@ const CYCLE: usize = 64;
 /// Deliveries lead from every state to one at rest. If the first is stalled, so is the second. So a
 /// search that visits every state needs to make attempts only from those at rest.
 pub fn is_at_rest(world: &mut World<'_>, state: &State) -> Result<bool, Halted> {
-    if state.proposals != 0 || world.ids().any(|id| state.link(CONTROLLER, id) != 0) {
+    if state.proposals != 0
+        || state.doom.is_some()
+        || world.ids().any(|id| state.link(CONTROLLER, id) != 0)
+    {
         return Ok(false);
     }
     world.aside(|world| ends_or_cycles(world, state))
@@ -26,10 +29,12 @@ fn ends_or_cycles(world: &mut World<'_>, state: &State) -> Result<bool, Halted> 
     let mut seen = later;
     let mut growth = 0;
     for steps in 1..=CYCLE {
-        let Some((from, to)) = first_busy_link(world, &later) else { return Ok(steps == 1) };
-        let mut next = None;
-        world.arrivals(&later, from, to, &mut |action| _ = next.get_or_insert(action));
-        let Some(delivery @ Action::Deliver { .. }) = next else { return Ok(false) };
+        let (delivery, from, to) = match first_delivery(world, &later) {
+            None => return Ok(steps == 1),
+            Some(delivery @ Action::Deliver { from, to, .. }) => (delivery, from, to),
+            Some(work @ Action::Work { broker, .. }) => (work, broker, broker),
+            Some(_) => return Ok(false),
+        };
 
         growth -= sent_by(world, &later, to) + isize::from(from != to);
         match world.take(&mut later, delivery) {
@@ -52,9 +57,16 @@ fn ends_or_cycles(world: &mut World<'_>, state: &State) -> Result<bool, Halted> 
     Ok(true)
 }
 
-fn first_busy_link(world: &World<'_>, state: &State) -> Option<(Node, Node)> {
+/// Pending work counts as a delivery from a broker to itself.
+fn first_delivery(world: &World<'_>, state: &State) -> Option<Action> {
     let mut links = world.ids().flat_map(|to| world.ids().map(move |from| (from, to)));
-    links.find(|&(from, to)| state.link(from, to) != 0)
+    let mut first = None;
+    let each = &mut |action| _ = first.get_or_insert(action);
+    match links.find(|&(from, to)| state.link(from, to) != 0) {
+        Some((from, to)) => world.arrivals(state, from, to, each),
+        None => world.ids().for_each(|broker| world.chores(state, broker, each)),
+    }
+    first
 }
 
 /// How many messages of this broker are in flight.

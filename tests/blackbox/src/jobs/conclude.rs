@@ -7,6 +7,7 @@ use super::{Done, Search};
 use crate::exhaust::Cluster;
 use crate::oracle::{Halted, INPUT};
 use crate::program::{Halt, Watch};
+use crate::recovery::{Outcome, Sought};
 use crate::script::{Setting, Way};
 
 /// Shortening a finding gets as much work as finding it took, or else this for each of its steps.
@@ -29,8 +30,8 @@ impl Search<'_> {
         work: u64,
         watch: Watch,
     ) -> Result<Trace, Halt> {
-        let (setting, way) =
-            self.with_three_brokers(&setting, work / 2, watch).unwrap_or((setting, way));
+        let smaller = self.with_three_brokers(&setting, &way, work / 2, watch)?;
+        let (setting, way) = smaller.unwrap_or((setting, way));
         let (way, is_shortest) = shorten(&setting, &way, work);
         match setting.oracle.halt() {
             Some(halt @ (Halt::Broken(_) | Halt::ShuffledKeys)) => Err(halt),
@@ -42,17 +43,23 @@ impl Search<'_> {
     fn with_three_brokers(
         self,
         larger: &Setting,
+        way: &Way,
         work: u64,
         watch: Watch,
-    ) -> Option<(Setting, Way)> {
-        if larger.size.brokers <= 3 || self.plan.size.is_some() || !self.plan.admits(3) {
-            return None;
+    ) -> Result<Option<(Setting, Way)>, Halt> {
+        let is_stall = matches!(way, Way::Stall(..));
+        let is_doubt = matches!(way, Way::Stall(_, Some((_, Outcome::Undecided))));
+        if larger.size.brokers <= 3 || is_doubt || self.plan.size.is_some() || !self.plan.admits(3)
+        {
+            return Ok(None);
         }
         larger.oracle.rest();
-        let setting = self.setting(Size { brokers: 3, ..larger.size }, watch).ok()?;
-        let search = Self { seeks_stalls: false, ..self };
-        let found = search.walk(&setting, STREAM, work.min(WORK_WITH_THREE), &mut Done::default());
-        Some((setting, found.ok()??))
+        let search = Self { sought: if is_stall { self.sought } else { Sought::NONE }, ..self };
+        let found = search.setting(Size { brokers: 3, ..larger.size }, watch).and_then(|setting| {
+            let way = self.walk(&setting, STREAM, work.min(WORK_WITH_THREE), &mut Done::default());
+            Ok(setting.oracle.explain(way)?.map(|way| (setting, way)))
+        });
+        if matches!(found, Err(Halt::Stopped)) { Ok(None) } else { found }
     }
 }
 
@@ -68,7 +75,8 @@ fn shorten(setting: &Setting, way: &Way, work: u64) -> (Way, bool) {
     }
 
     oracle.allow(WORK_FOR_SHORTEST);
-    let cluster = Cluster { setting: setting.needed_by(path), start, seeks_stalls: false };
+    let setting = Setting { sought: Sought::NONE, ..setting.needed_by(path) };
+    let cluster = Cluster { setting, start };
     let found = cluster.search(&Options { threads: 1, ..Options::default() }, &mut |_| {});
     let is_shortest = oracle.halt().is_none() && found.left_out == 0;
     found.way.map_or((way, false), |shortest| (shortest, is_shortest))

@@ -12,15 +12,17 @@ use crate::oracle::INPUT;
 const WORK: u64 = 3_200_000 * INPUT;
 
 /// The brokers of the jobs that walk, in turn. Some bugs of majorities need five, but an ISR can
-/// shrink to any size.
+/// shrink to any size, and changes of members go wrong at even sizes.
 const WITH_MAJORITIES: [Node; 11] = [3, 3, 5, 3, 5, 4, 5, 3, 5, 2, 5];
+const WITH_ACTIONS: [Node; 11] = [3, 4, 2, 3, 5, 4, 3, 2, 4, 3, 5];
 const WITH_AN_ISR: [Node; 11] = [3, 3, 3, 2, 3, 5, 3, 4, 3, 2, 5];
 
 /// Most bugs show with three brokers, so the jobs keep to the first size for this much work.
 const AT_THE_FIRST_SIZE: u64 = 20_000 * INPUT;
 
 /// The budgets of a walk.
-const OF_A_WALK: Size = Size { brokers: 0, records: 12, failures: 100, timers: 10_000 };
+const OF_A_WALK: Size =
+    Size { brokers: 0, records: 12, failures: 100, timers: 10_000, reads: 12, actions: u8::MAX };
 
 /// A finding must wait for the earlier jobs, so a job gets only one part in this many of the work
 /// before it. Its answers stay in memory, which limits it too.
@@ -35,7 +37,7 @@ const EXHAUSTED: [Exhaustion; 2] =
     [(3, 12, &[(1, 1), (2, 1), (1, 2), (2, 2), (1, 3), (3, 3)]), (2, 3, &[(2, 2), (3, 3), (4, 4)])];
 
 /// Timers multiply the states, so a replica with timers begins with these failures and timers.
-const FEW_TIMERS: [(u8, u16); 4] = [(0, 1), (1, 1), (0, 2), (1, 2)];
+const FEW_TIMERS: [(u8, u16); 5] = [(0, 1), (1, 1), (0, 2), (1, 2), (0, 4)];
 
 impl Plan {
     #[expect(clippy::cast_precision_loss, reason = "the work is far below 2^53")]
@@ -57,7 +59,11 @@ impl Plan {
     }
 
     pub(super) fn walks(&self, work: u64, wants: &Wants) -> Vec<Job> {
-        let turns = if wants.controller { WITH_AN_ISR } else { WITH_MAJORITIES };
+        let turns = match wants {
+            Wants { controller: true, .. } => WITH_AN_ISR,
+            _ if wants.actions.values().any(|action| action.peer) => WITH_ACTIONS,
+            _ => WITH_MAJORITIES,
+        };
         let sizes: Vec<Size> = match self.size {
             Some(size) => vec![size],
             None => turns
@@ -85,7 +91,14 @@ impl Plan {
         let job = |(brokers, percent, budgets): Exhaustion| {
             let mut sizes = Vec::new();
             if !wants.timers.is_empty() {
-                let size = |(failures, timers)| Size { brokers, records: 1, failures, timers };
+                let size = |(failures, timers)| Size {
+                    brokers,
+                    records: 1,
+                    failures,
+                    timers,
+                    reads: 1,
+                    actions: 1,
+                };
                 sizes.extend(FEW_TIMERS.map(size));
             }
             sizes.extend(
@@ -99,7 +112,7 @@ impl Plan {
     /// An invariant that names a broker says nothing about a cluster without it.
     pub(crate) fn admits(&self, brokers: Node) -> bool {
         let parse = |invariant: &Invariant| {
-            Invariant::parse(&format!("{}: {invariant}", invariant.name()), brokers)
+            Invariant::parse_with_facts(&format!("{}: {invariant}", invariant.name()), brokers)
         };
         self.invariants.iter().all(|invariant| parse(invariant).is_ok())
     }

@@ -3,37 +3,47 @@
 use std::collections::BTreeMap;
 use std::mem::discriminant;
 
-use klog_trace::searched::Action;
+use klog_trace::searched::{Action, Goal};
 use levelwise::walks::{Follower, without_one, without_runs, without_two};
 
 use super::{Followed, Setting, Way};
 use crate::oracle::Halted;
-use crate::recovery::{Outcome, brief_recovery, recovery};
+use crate::recovery::{Outcome, Patience, pursue};
 use crate::world::World;
 
 impl Setting {
     /// Leaves out whatever the finding does not need, for as long as the oracle allows.
     pub fn shorten(&self, way: &Way) -> Result<Way, Halted> {
-        let path = match way {
-            Way::Violation(path) => return self.needed_by(path).shorten_violation(path),
-            Way::Stall(path) => path,
-        };
-
-        let attempt = recovery(&mut self.world(), &self.follow(path)?.state)?;
-        if attempt.outcome == Outcome::Wrong {
-            return self.shorten(&Way::Violation([&path[..], &attempt.path].concat()));
+        match way {
+            Way::Violation(path) => self.needed_by(path).shorten_violation(path),
+            Way::Stall(path, Some((goal, outcome))) => self.shorten_stall(path, *goal, *outcome),
+            Way::Stall(path, None) => match self.miss(&self.follow(path)?.state, None)? {
+                Some(miss) => self.shorten(&miss.after(path.clone())),
+                None => Ok(way.clone()),
+            },
         }
+    }
 
-        // Long attempts take too long to be made for each cut.
-        let outcome = attempt.outcome;
-        let test = if outcome == Outcome::Undecided { brief_recovery } else { recovery };
-        let shorter = self.cut(path, |world, end| {
-            end.finding.is_none() && test(world, &end.state).is_ok_and(|it| it.outcome == outcome)
-        });
+    /// Long attempts take too long to be made for each cut, so it first tries brief ones.
+    fn shorten_stall(&self, path: &[Action], goal: Goal, outcome: Outcome) -> Result<Way, Halted> {
+        let allowed = self.oracle.allowed();
+        for patience in [Patience::Brief, Patience::Attempts] {
+            self.oracle.allow(allowed);
+            let shorter = self.cut(path, |world, end| {
+                end.finding.is_none()
+                    && self.sought.goals(world, &end.state).contains(&goal)
+                    && pursue(world, &end.state, goal, patience)
+                        .is_ok_and(|it| it.outcome == Outcome::Undecided)
+            });
 
-        self.oracle.allow(u64::MAX);
-        let holds = recovery(&mut self.world(), &self.follow(&shorter)?.state)?.outcome == outcome;
-        Ok(Way::Stall(if holds { shorter } else { path.clone() }))
+            self.oracle.allow(u64::MAX);
+            let miss = self.miss(&self.follow(&shorter)?.state, Some(goal))?;
+            if let Some(miss) = miss.filter(|it| [outcome, Outcome::Stalled].contains(&it.outcome))
+            {
+                return Ok(miss.after(shorter));
+            }
+        }
+        Ok(Way::Stall(path.to_vec(), Some((goal, outcome))))
     }
 
     fn shorten_violation(&self, path: &[Action]) -> Result<Way, Halted> {
@@ -101,9 +111,9 @@ impl Setting {
                         Action::Cut { one, other } => {
                             (one, other) == (broker.min(peer), broker.max(peer))
                         }
-                        Action::Restart { broker, .. } | Action::PowerLoss { broker, .. } => {
-                            broker == peer
-                        }
+                        Action::Restart { broker, .. }
+                        | Action::PowerLoss { broker, .. }
+                        | Action::Doom { broker, .. } => broker == peer,
                         _ => false,
                     })
                 }

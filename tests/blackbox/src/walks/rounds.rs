@@ -6,19 +6,9 @@ use klog_trace::action::{CONTROLLER, Node};
 use klog_trace::searched::Action;
 use smallvec::SmallVec;
 
-use super::situations::lacks;
 use super::talk::{Group, Talked};
 use super::{Walker, Walking};
-
-/// How often a candidate stands in one round. It may first have to catch up with the epoch.
-const CANDIDACIES: usize = 3;
-
-/// How a candidate has fared with one voter at a time, in place of an earlier leader.
-#[derive(Default)]
-pub struct Campaigns {
-    tried: usize,
-    won: usize,
-}
+use crate::world::bit;
 
 impl Walker<'_> {
     pub(super) fn round(&mut self) -> Walking {
@@ -28,12 +18,19 @@ impl Walker<'_> {
 
         // What a broker has lost or forgotten shows in the next election.
         let has_crashed = matches!(
-            self.trail.path.last(),
-            Some(Action::Restart { .. } | Action::PowerLoss { .. })
+            self.trail.path[..],
+            [.., Action::Restart { .. } | Action::PowerLoss { .. }] | [.., Action::Doom { .. }, _]
         );
         let failovers = if has_crashed || self.is_at_stake() { 80 } else { 40 };
 
-        if self.chance(self.mood.disorder) {
+        let wants = &self.world.oracle.wants;
+        let reads = if wants.reads && self.stale_leader().is_some() { 50 } else { self.mood.reads };
+
+        if wants.reads && self.chance(reads) {
+            self.read(leader)
+        } else if !wants.actions.is_empty() && self.chance(self.mood.operations) {
+            self.operate(leader)
+        } else if self.chance(self.mood.disorder) {
             self.take_random_steps()
         } else if self.chance(if has_crashed { self.mood.crashes / 2 } else { self.mood.crashes }) {
             self.crash()
@@ -49,7 +46,7 @@ impl Walker<'_> {
     }
 
     /// A leader takes writes, and reaches some of the others.
-    fn replicate(&mut self, newest: Node) -> Walking {
+    pub(super) fn replicate(&mut self, newest: Node) -> Walking {
         let is_zombie = |walker: &Self, id| id != newest && walker.view(id).leads.is_some();
         let zombie = self.any_broker(is_zombie).filter(|_| self.chance(10));
         let leader = zombie.unwrap_or(newest);
@@ -92,7 +89,7 @@ impl Walker<'_> {
 
     /// Lets a group talk. If that leaves a follower behind, the leader's timer fires, and then
     /// perhaps the follower's.
-    fn lead(&mut self, leader: Node, group: &[Node]) -> Walking<Talked> {
+    pub(super) fn lead(&mut self, leader: Node, group: &[Node]) -> Walking<Talked> {
         let mut talked = self.talk(group)?;
         let follower = group[group.len() - 1];
         let stirs = [(leader, 100, self.mood.heartbeats), (follower, 30, self.mood.timeouts)];
@@ -113,97 +110,7 @@ impl Walker<'_> {
 
     fn is_behind(&self, follower: Node, leader: Node) -> bool {
         let (own, leaders) = (self.view(follower), self.view(leader));
-        own.shared(leaders.entries()) < leaders.log.len()
-            || own.leads.is_some() && own.leads < leaders.leads
-    }
-
-    /// Another broker takes over, and few of the others hear of it.
-    fn fail_over(&mut self, leader: Option<Node>) -> Walking {
-        let Some(candidate) = self.candidate(leader) else { return Continue(()) };
-        if self.world.oracle.wants.controller {
-            self.take_any(|action| match action {
-                Action::Elect { leader, .. } => leader == candidate,
-                Action::Restart { elects, .. } | Action::PowerLoss { elects, .. } => {
-                    elects == Some(candidate)
-                }
-                _ => false,
-            })?;
-            let group = self.group_of(candidate);
-            return self.talk(&group).map_continue(drop);
-        }
-
-        // A zombie stands only once it has heard that it is deposed.
-        if let Some(leader) = leader.filter(|_| self.view(candidate).leads.is_some()) {
-            self.meet(leader, candidate)?;
-            self.lead(leader, &[leader, candidate])?;
-        }
-
-        // In some designs the voters must time out too, or hear from each other.
-        let Campaigns { tried, won } = self.campaigns;
-        let is_joint = self.chance(if 4 * won < tried { 70 } else { 8 });
-        let reigns = self.reigns();
-        self.campaign(candidate, is_joint)?;
-        if !is_joint && reigns > 0 {
-            self.campaigns = Campaigns { tried: tried + 1, won: won + self.reigns() - reigns };
-        }
-        Continue(())
-    }
-
-    fn candidate(&mut self, leader: Option<Node>) -> Option<Node> {
-        let state = self.trail.state;
-        let may_lead = |walker: &Self, id| {
-            Some(id) != leader && (!walker.world.oracle.wants.controller || state.image.has(id))
-        };
-        let has_led = |walker: &Self, id| {
-            walker.world.history(&state).reigns.iter().any(|(_, former)| *former == id)
-        };
-
-        let favourite = if self.is_at_stake() && self.chance(80) {
-            self.any_broker(|walker, id| may_lead(walker, id) && lacks(&walker.world, &state, id))
-        } else if self.chance(self.mood.comebacks) {
-            self.any_broker(|walker, id| may_lead(walker, id) && has_led(walker, id))
-        } else {
-            None
-        };
-        favourite.or_else(|| self.any_broker(may_lead)).or(leader)
-    }
-
-    /// A candidate asks one voter after another, until somebody leads.
-    fn campaign(&mut self, candidate: Node, is_joint: bool) -> Walking {
-        for _ in 0..CANDIDACIES {
-            let mut voters = self.shuffled_others(candidate);
-            if self.chance(70) {
-                // A voter that knows more than the candidate would mostly refuse.
-                let own = self.view(candidate);
-                voters.sort_by_key(|id| {
-                    let view = self.view(*id);
-                    (own.shared(view.entries()) < view.log.len(), view.leads.is_some())
-                });
-            }
-            for &voter in &voters {
-                self.meet(candidate, voter)?;
-            }
-            if !self.stir(candidate)? {
-                break;
-            }
-
-            let mut group = Group::from([candidate]);
-            for voter in voters {
-                if !is_joint {
-                    group.truncate(1);
-                } else if self.chance(50) {
-                    self.stir(voter)?;
-                }
-                group.push(voter);
-
-                match self.talk(&group)? {
-                    Talked::Elected => return Continue(()),
-                    Talked::BrokenOff if self.chance(30) => return Continue(()),
-                    _ => {}
-                }
-            }
-        }
-        Continue(())
+        own.is_behind(leaders) || own.leads.is_some() && own.leads < leaders.leads
     }
 
     /// A link with old messages. They matter most to a broker that leads again.
@@ -224,7 +131,7 @@ impl Walker<'_> {
         self.random.pick_any(&links)
     }
 
-    fn release(&mut self, from: Node, to: Node) -> Walking {
+    pub(super) fn release(&mut self, from: Node, to: Node) -> Walking {
         self.trail.held.retain(|held| (held.from, held.to) != (from, to));
         for _ in 0..self.world.queue(self.trail.state.link(from, to)).len() {
             self.step(Action::Deliver { from, to, place: 0 })?;
@@ -237,8 +144,22 @@ impl Walker<'_> {
 
     /// It is often a broker of the last steps that dies, before it could do more.
     fn crash(&mut self) -> Walking {
-        let any = 1 + self.random.below(self.world.size.brokers.into()) as Node;
-        let victim = if self.chance(60) { self.random.pick(&self.trail.past.last) } else { any };
+        let any = self.any_id();
+        let mut victim =
+            if self.chance(60) { self.random.pick(&self.trail.past.last) } else { any };
+        if !self.world.oracle.wants.work.is_empty() && self.chance(60) {
+            let is_busy = |walker: &Self, id| !walker.view(id).status.pending.is_empty();
+            victim = self.any_broker(is_busy).unwrap_or(victim);
+        }
+        self.kill(victim)
+    }
+
+    pub(super) fn kill(&mut self, victim: Node) -> Walking {
+        // A broker that starts has much to do.
+        let kinds_of_work = self.world.oracle.wants.work.len();
+        if kinds_of_work > 0 && victim != CONTROLLER && self.chance(40) {
+            self.mood.slow[usize::from(victim) - 1] = 1 << self.random.below(kinds_of_work);
+        }
         self.take_any(|action| {
             matches!(action, Action::Restart { broker, .. } | Action::PowerLoss { broker, .. }
                 if broker == victim)
@@ -247,21 +168,21 @@ impl Walker<'_> {
 
     /// These find what no other round expects.
     fn take_random_steps(&mut self) -> Walking {
+        let is_request = |action| {
+            matches!(action, Action::Produce { .. } | Action::Read { .. } | Action::Operate { .. })
+        };
         for _ in 0..self.random.pick(&[1, 2, 4, 12]) {
             match self.random.below(8) {
-                0 => self.take_any(Action::is_failure)?,
-                1 => self.take_any(|action| matches!(action, Action::Timer { .. }))?,
-                2 => self.take_any(|action| matches!(action, Action::Produce { .. }))?,
-                _ => self.take_any(|action| {
-                    !action.is_failure()
-                        && !matches!(action, Action::Timer { .. } | Action::Produce { .. })
-                })?,
+                0 => self.take_any(|it| it.is_failure() && !matches!(it, Action::Doom { .. }))?,
+                1 => self.take_any(Action::is_timer)?,
+                2 => self.take_any(is_request)?,
+                _ => self.take_any(|it| !(it.is_failure() || it.is_timer() || is_request(it)))?,
             }
         }
         Continue(())
     }
 
-    fn take_any(&mut self, is_wanted: impl Fn(Action) -> bool) -> Walking {
+    pub(super) fn take_any(&mut self, is_wanted: impl Fn(Action) -> bool) -> Walking {
         let mut actions: SmallVec<Action, 32> = SmallVec::new();
         self.world.actions(&self.trail.state, &mut |action| {
             actions.extend(Some(action).filter(|action| is_wanted(*action)));
@@ -273,7 +194,7 @@ impl Walker<'_> {
     }
 
     /// A broker, mostly with the controller if there is one.
-    fn group_of(&mut self, broker: Node) -> Group {
+    pub(super) fn group_of(&mut self, broker: Node) -> Group {
         let mut group = Group::from([broker]);
         if self.world.oracle.wants.controller && !self.chance(15) {
             group.push(CONTROLLER);
@@ -281,13 +202,18 @@ impl Walker<'_> {
         group
     }
 
-    fn any_broker(&mut self, is_wanted: impl Fn(&Self, Node) -> bool) -> Option<Node> {
+    pub(super) fn any_id(&mut self) -> Node {
+        1 + self.random.below(self.world.size.brokers.into()) as Node
+    }
+
+    pub(super) fn any_broker(&mut self, is_wanted: impl Fn(&Self, Node) -> bool) -> Option<Node> {
         let wanted: Group = self.world.ids().filter(|id| is_wanted(self, *id)).collect();
         self.random.pick_any(&wanted)
     }
 
-    fn shuffled_others(&mut self, broker: Node) -> Group {
-        let mut others: Group = self.world.ids().filter(|id| *id != broker).collect();
+    pub(super) fn shuffled_others(&mut self, broker: Node) -> Group {
+        let is_other = |id: &Node| (self.shunned | bit(broker)) & bit(*id) == 0;
+        let mut others: Group = self.world.ids().filter(is_other).collect();
         for end in (1..others.len()).rev() {
             others.swap(end, self.random.below(end + 1));
         }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use klog_blackbox::{Finding, Report, told};
+use klog_blackbox::{Finding, Goal, Report, told};
 use klog_check::cli::formats::ci::{Case, CaseResult};
 use klog_check::cli::formats::colourize;
 use klog_check::screen::{WIDTH, next_command, table_width};
@@ -64,14 +64,22 @@ fn next(report: &Report, command: &str, saved: Option<&Path>) -> String {
 
 /// One case for each property, and one that does not pass if the search fell short.
 fn cases(report: &Report, verdict: &Verdict) -> Vec<Case> {
-    let properties =
-        Finding::PROPERTIES.into_iter().chain(report.invariants.iter().map(String::as_str));
+    let applies = |name: &&str| match *name {
+        "reads-are-fresh" | "serves-again" => report.wants.reads,
+        "outlives-a-minority" | "catches-up" => !report.wants.controller,
+        _ => true,
+    };
+    let properties = Finding::PROPERTIES.into_iter().chain(Goal::PROPERTIES).filter(applies);
+    let properties = properties.chain(report.invariants.iter().map(String::as_str));
     let failed = report.finding.as_ref().map(|trace| &trace.header.finding).map(Finding::property);
 
     let case = |name: &str| {
         let result = match &report.finding {
             Some(trace) if failed == Some(name) && verdict.reason().is_none() => {
                 CaseResult::Failed(report.headline(), told(trace, WIDTH))
+            }
+            _ if report.accepted.iter().any(|known| known == name) => {
+                CaseResult::Skipped("it is accepted".into())
             }
             _ if *verdict == Verdict::Passed => CaseResult::Passed,
             _ => CaseResult::Skipped("the search has ended before it could pass".into()),

@@ -61,6 +61,10 @@ fn a_program_that_breaks_the_protocol_gets_one_line() {
             answering(r#"{"state":0,"log":[0],"epochs":[1,1],"hw":0}"#),
             "2 `epochs` for a `log` of 1",
         ),
+        (r#"echo '{"protocol":2,"clock":true}'"#.into(), "a `clock`, but no `timers`"),
+        (r#"echo '{"protocol":2,"accept":["losses"]}'"#.into(), "`losses` is no stall"),
+        (answering(r#"{"state":0,"log":[],"hw":0,"set":{"a":"soon"}}"#), "a duration must be"),
+        (answering(r#"{"state":0,"log":[],"hw":0,"learners":[7]}"#), "names broker 7"),
         (answering("hello"), "printed `hello`"),
         (answering(r#"{"state":0,"hw":0}"#), "missing field `log`"),
         (answering(r#"{"log":[],"hw":0}"#), "without a `state`"),
@@ -78,7 +82,7 @@ fn a_program_that_breaks_the_protocol_gets_one_line() {
 #[test]
 #[ignore = "slow"]
 fn a_program_that_hangs_is_an_error() {
-    let result = search(&format!("{GREETING}; exec sleep 100"), &[]);
+    let result = search(&format!("{GREETING}; read -r line; echo '{IDLE}'; exec sleep 100"), &[]);
     assert!(result.code == Some(2) && result.err.contains("within 10 s"), "{}", result.err);
 }
 
@@ -210,6 +214,28 @@ fn the_order_of_keys_counts_unless_the_program_shuffles_them() {
     let shuffle =
         r#"{"state": dict(__import__("random").sample(list(state.items()), len(state))),"#;
     assert_eq!(search(&changed(&[(r#"{"state": state,"#, shuffle)]).1, &size).code, Some(0));
+}
+
+#[test]
+#[ignore = "slow"]
+fn reads_and_snapshots_go_through_the_pipe() {
+    let outcome = |changes: &[(&str, &str)]| {
+        let (_folder, command) = changed(changes);
+        let result = search(&command, &["--effort=0.01", "--format=json"]);
+        let document: Value = serde_json::from_str(&result.out).unwrap();
+        (result.code, document["finding"]["header"]["finding"]["kind"].clone())
+    };
+    let view = r#"view = {"log": log, "#;
+
+    let greeting = (r#"{"protocol": 2}"#, r#"{"protocol": 2, "reads": True}"#);
+    let serves = r#"reads = [given["read"]] if "read" in given and leads else []
+    view = {"served": [{"read": read, "end": hw} for read in reads], "log": log, "#;
+    assert_eq!(outcome(&[greeting, (view, serves)]), (Some(17), json!("stale-read")));
+
+    let compacts = |start| format!(r#"view = {{"log_start": {start}, "log": log[{start}:], "#);
+    assert_eq!(outcome(&[(view, &compacts(r#"state["hw"]"#))]), (Some(0), Value::Null));
+    assert_eq!(outcome(&[(view, &compacts("len(log)"))]), (Some(17), json!("early-snapshot")));
+    assert_eq!(outcome(&[(view, &compacts(r#"state["hw"]"#)), ANY_EPOCH]).0, Some(17));
 }
 
 #[test]

@@ -18,11 +18,12 @@ use crate::explorer::library::Library;
 /// The [`TERMS`] that mean the same for any replica.
 const SHARED_TERMS: [&str; 7] = ["b1, b2", "v1, v2", "offset", "amber", "HW", "gone, no", "lost"];
 
-const OWN_TERMS: [(&str, &str); 5] = [
+const OWN_TERMS: [(&str, &str); 6] = [
     ("leads e0", "is the epoch in which a broker believes that it leads."),
     ("zombie", "is a broker that still leads an old epoch."),
     ("ISR", "are the in-sync replicas, from which the controller elects."),
     ("LEO", "is the log end offset. A dash before it is an entry that is no record."),
+    ("snap", "is an entry that only the broker's snapshot has."),
     ("acknowledged", "are the records that the producer relies on. They must never be lost."),
 ];
 
@@ -74,14 +75,16 @@ fn milestones(trace: &Trace) -> Vec<(usize, &'static str)> {
     let last = trace.steps.len();
     let finding = match trace.header.finding {
         Finding::Loss { .. } | Finding::LostCommit { .. } => (last, "lost"),
-        Finding::Divergence { .. } => (last, "diverged"),
+        Finding::Divergence { .. } | Finding::WrongState { .. } => (last, "diverged"),
         Finding::Death { .. } => (last, "died"),
-        Finding::Stall { after } => (after, "stalled"),
-        Finding::Undecided { after } => (after, "undecided"),
+        Finding::Stall { after, .. } => (after, "stalled"),
+        Finding::Undecided { after, .. } => (after, "undecided"),
         Finding::TwoLeaders { .. }
         | Finding::Invention { .. }
         | Finding::Repetition { .. }
         | Finding::FallingHw { .. }
+        | Finding::StaleRead { .. }
+        | Finding::EarlySnapshot { .. }
         | Finding::Invariant { .. } => (last, "violated"),
     };
     let acknowledged = (1..last).find(|number| turn(trace, *number) == Some(Turn::Acknowledged));

@@ -1,7 +1,7 @@
 //! Draws the cluster of a user's own replica: the controller, the logs and what is acknowledged.
 
 use klog_trace::action::{CONTROLLER, Node};
-use klog_trace::searched::{Ack, Cluster, Finding, Metadata, Trace, View};
+use klog_trace::searched::{Ack, Cluster, Entry, Finding, Metadata, Trace, View};
 
 use super::{
     CELL_HEIGHT, COLUMN_WIDTH, COMMITTED_HEIGHT, Canvas, FIRST_COLUMN_X, Mark, ROW_HEIGHT, Row,
@@ -14,12 +14,13 @@ use crate::table::Replica;
 const USUAL_WIDTH: usize = 400;
 const CONTROLLER_HEIGHT: usize = 42;
 const ROW_GAP: usize = 14;
+const LONGEST_SNAPSHOT: u64 = 64;
 
 /// Draws the cluster after this many steps. Returns the SVG, and its aspect ratio in CSS syntax.
 pub fn draw(trace: &Trace, steps: usize) -> (String, String) {
     let now = trace.after(steps);
     let acknowledged = acknowledged(trace, steps);
-    let ends = now.brokers.iter().map(|view| view.log.len().max(column_of(view, view.hw)));
+    let ends = now.brokers.iter().map(|view| column_of(view, view.end().max(view.hw)));
     let columns = ends.fold(acknowledged.len(), usize::max) + 1;
 
     let mut bottom = if now.controller.is_some() { CONTROLLER_HEIGHT } else { 0 };
@@ -61,9 +62,9 @@ pub fn draw(trace: &Trace, steps: usize) -> (String, String) {
     (element(&summary.join(", "), canvas.width, height, &shape, &canvas.body), shape)
 }
 
-/// An offset far beyond a log is drawn a little beyond it.
+/// An offset far beyond a log is drawn a little beyond it, and one far from 0 in the last column.
 fn column_of(view: &View, offset: u64) -> usize {
-    offset.min(view.log.len() as u64 + 8) as usize
+    offset.min(view.end().saturating_add(8)).min(view.log.len() as u64 + LONGEST_SNAPSHOT) as usize
 }
 
 /// The record that these steps have first acknowledged at each offset.
@@ -85,9 +86,9 @@ fn marks(trace: &Trace, steps: usize, node: Node, acknowledged: &[Option<u8>]) -
     let mut marks = Vec::new();
     let lost = match trace.header.finding {
         Finding::Loss { leader, record, offset } => Some((leader, record, offset)),
-        Finding::LostCommit { broker, offset } => {
-            trace.first_commit(offset).map(|(.., entry)| (broker, entry.record, offset))
-        }
+        Finding::LostCommit { broker, offset } => trace
+            .first_commit(offset)
+            .map(|(.., entry)| (broker, entry.map_or(0, |it| it.record), offset)),
         _ => None,
     };
     if let Some((loser, value, offset)) = lost
@@ -99,7 +100,8 @@ fn marks(trace: &Trace, steps: usize, node: Node, acknowledged: &[Option<u8>]) -
 
     for (offset, record) in acknowledged.iter().enumerate() {
         let Some(value) = *record else { continue };
-        let has_it = |step| view(trace.after(step), node).log.get(offset) == Some(&value);
+        let ack = Ack { record: value, offset: offset as u64 };
+        let has_it = |step| view(trace.after(step), node).has(ack);
         if !has_it(steps) && marks.iter().all(|mark| mark.offset != offset) {
             let word = if (0..steps).any(has_it) { "gone" } else { "no" };
             marks.push(Mark { offset, value, class: "missing", word });
@@ -142,17 +144,21 @@ impl Canvas<'_, Trace, Cluster> {
         let hw = column_of(shown, shown.hw);
 
         for offset in self.offsets.clone() {
-            let entry = |cluster: &Cluster| view(cluster, node).log.get(offset).copied();
+            let entry = |cluster: &Cluster| view(cluster, node).entry(offset as u64);
             let size = (COLUMN_WIDTH, CELL_HEIGHT + 10);
             self.highlight_if_changed(entry, (self.column(offset), y + 2), size);
         }
         let corner = (self.column(hw) - 5, y + 40);
         self.highlight_if_changed(|cluster| view(cluster, node).hw, corner, (44, 16));
 
-        for (offset, value) in shown.log.iter().enumerate() {
-            let epoch = shown.epochs.get(offset).and_then(|epoch| u8::try_from(*epoch).ok());
-            self.cell(node, offset, y + 7, Some(offset < hw), epoch, *value);
+        for column in 0..column_of(shown, shown.status.log_start) {
+            self.text("fact", self.column(column) + 6, y + 24, "snap");
         }
-        self.ends_and_marks(node, y, shown.log.len(), Some(hw), marks);
+        for (offset, Entry { record, epoch }) in shown.entries() {
+            let (column, epoch) =
+                (column_of(shown, offset), epoch.and_then(|it| it.try_into().ok()));
+            self.cell(node, column, y + 7, Some(column < hw), epoch, record);
+        }
+        self.ends_and_marks(node, y, column_of(shown, shown.end()), Some(hw), marks);
     }
 }

@@ -3,11 +3,19 @@
 //! `raft` is correct, `raft BUG` has that bug, and `raft list` names them. A leader writes no empty
 //! entry when it is elected, and an append has at most two entries.
 
-use klog_blackbox::{Ack, Input, Letter, Output, Replica, View, Wants};
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::ops::RangeInclusive;
+
+use klog_blackbox::{Ack, Input, Letter, Output, Replica, Served, Status, View, Wants, step};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{from_value, json};
 
 const BATCH: usize = 2;
+
+/// An entry with this bit is no record. Its other bits are the voters, with bit 0 for broker 1.
+pub(crate) const VOTERS: u8 = 128;
 
 macro_rules! bugs {
     ($($(#[$what:meta])* $bug:ident,)*) => {
@@ -64,19 +72,19 @@ bugs! {
 }
 
 /// A term and a record.
-type Entry = (u64, u8);
+pub(crate) type Entry = (u64, u8);
 
 /// Every message has its sender's term.
 #[derive(Clone, Debug, Hash, Serialize, Deserialize)]
 pub struct Message {
-    term: u64,
+    pub(crate) term: u64,
     #[serde(flatten)]
-    call: Call,
+    pub(crate) call: Call,
 }
 
 #[derive(Clone, Debug, Hash, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
-enum Call {
+pub(crate) enum Call {
     RequestVote { last_term: u64, end: usize },
     Vote { granted: bool },
     Append { at: usize, previous_term: u64, entries: Vec<Entry>, commit: usize },
@@ -95,20 +103,21 @@ enum Role {
 /// One broker.
 #[derive(Clone, Default, Hash, Serialize, Deserialize)]
 pub struct Raft {
-    me: u8,
+    pub(crate) me: u8,
     bug: Option<Bug>,
-    brokers: u8,
+    /// The first voters are the brokers up to this one.
+    pub(crate) brokers: u8,
 
-    term: u64,
-    voted_for: Option<u8>,
-    log: Vec<Entry>,
+    pub(crate) term: u64,
+    pub(crate) voted_for: Option<u8>,
+    pub(crate) log: Vec<Entry>,
 
     role: Role,
-    commit: usize,
+    pub(crate) commit: usize,
     votes: Vec<u8>,
     /// These two are indexed by the follower's id.
     next: [usize; 6],
-    matched: [usize; 6],
+    pub(crate) matched: [usize; 6],
 }
 
 type Out = Output<Message, u64>;
@@ -121,7 +130,9 @@ impl Replica<u64> for Raft {
             Input::Start { brokers } => self.brokers = brokers.len() as u8,
             Input::Restart => self.restart(),
             Input::Timer { name } => match (&name[..], self.role) {
-                ("election", Role::Follower | Role::Candidate) => self.stand(out),
+                ("election", Role::Follower | Role::Candidate) if self.votes(self.me) => {
+                    self.stand(out);
+                }
                 ("heartbeat", Role::Candidate) => self.request_votes(out),
                 ("heartbeat", Role::Leader) => self.replicate(out),
                 _ => {}
@@ -137,7 +148,7 @@ impl Replica<u64> for Raft {
 
     fn view(&self) -> View<u64> {
         View {
-            log: self.log.iter().map(|&(_, record)| record).collect(),
+            log: self.log.iter().map(|&(_, it)| if it < VOTERS { it } else { 0 }).collect(),
             hw: self.commit as u64,
             leads: (self.role == Role::Leader).then_some(self.term),
         }
@@ -246,15 +257,15 @@ impl Raft {
     }
 
     fn count_vote(&mut self, voter: u8, out: &mut Out) {
-        if self.role != Role::Candidate {
+        if self.role != Role::Candidate || !self.votes(voter) {
             return;
         }
         if !self.votes.contains(&voter) || self.has(Bug::VoteCountedTwice) {
             self.votes.push(voter);
             self.votes.sort_unstable();
         }
-        let others = if self.has(Bug::HalfElects) { self.brokers - 1 } else { self.brokers } / 2;
-        if self.votes.len() < others.into() {
+        let voters = self.voters().count_ones() as usize;
+        if self.votes.len() < (voters - usize::from(self.has(Bug::HalfElects))) / 2 {
             return;
         }
 
@@ -312,11 +323,11 @@ impl Raft {
         let is_committed = |end: &usize| {
             let copies = self.peers().filter(|peer| self.matched[usize::from(*peer)] >= *end);
             let is_own = self.term_before(*end) == self.term || self.has(Bug::CommitsOldTerm);
-            is_own && copies.count() >= usize::from(self.brokers / 2)
+            is_own && copies.count() >= self.voters().count_ones() as usize / 2
         };
         if let Some(end) = (self.commit + 1..=self.log.len()).rfind(is_committed) {
             let ack = |at: usize| Ack { record: self.log[at].1, offset: at as u64 };
-            out.ack.extend((self.commit..end).map(ack));
+            out.ack.extend((self.commit..end).map(ack).filter(|ack| ack.record < VOTERS));
             self.commit = end;
         }
 
@@ -329,12 +340,22 @@ impl Raft {
         out.send.push(Letter { to, body: Message { term: self.term, call } });
     }
 
-    fn peers(&self) -> impl Iterator<Item = u8> + use<> {
-        let me = self.me;
-        (1..=self.brokers).filter(move |peer| *peer != me)
+    /// A change of the voters takes effect as soon as it is in the log.
+    pub(crate) fn voters(&self) -> u8 {
+        let change = self.log.iter().rfind(|(_, record)| *record >= VOTERS);
+        change.map_or((1 << self.brokers) - 1, |(_, record)| record - VOTERS)
     }
 
-    fn term_before(&self, end: usize) -> u64 {
+    pub(crate) fn votes(&self, broker: u8) -> bool {
+        self.voters() >> (broker - 1) & 1 == 1
+    }
+
+    pub(crate) fn peers(&self) -> impl Iterator<Item = u8> + use<> {
+        let others = self.voters() & !(1 << (self.me - 1));
+        (1..=5).filter(move |peer| others >> (peer - 1) & 1 == 1)
+    }
+
+    pub(crate) fn term_before(&self, end: usize) -> u64 {
         self.log[..end].last().map_or(0, |&(term, _)| term)
     }
 
@@ -344,45 +365,60 @@ impl Raft {
 }
 
 #[derive(Deserialize)]
-struct Question {
+struct Question<R, M> {
     id: u8,
-    state: Option<Raft>,
-    input: Input<Message>,
+    state: Option<R>,
+    input: klog_blackbox::Call<M>,
+    crash: Option<u8>,
 }
 
 #[derive(Serialize)]
-struct Response {
-    send: Vec<Letter<Message>>,
+struct Response<R, M> {
+    send: Vec<Letter<M>>,
     ack: Vec<Ack<u64>>,
+    served: Vec<Served>,
+    set: BTreeMap<String, Option<[u32; 2]>>,
+    writes: u32,
     log: Vec<u8>,
     epochs: Vec<u64>,
     hw: u64,
     leads: Option<u64>,
-    state: Raft,
+    #[serde(flatten)]
+    status: Status,
+    state: R,
 }
 
-fn respond(Question { id, state, input }: Question, bug: Option<Bug>) -> Response {
-    let mut state = state.unwrap_or_else(|| Raft::new(id, bug));
-    let mut out = Out::default();
-    state.take(input, &mut out);
+/// Puts a replica behind the pipe.
+pub fn serve<R>(new: impl Fn(u8) -> R) -> Result<(), Box<dyn Error>>
+where
+    R: Replica<u64, Message: Serialize + DeserializeOwned> + Serialize + DeserializeOwned,
+{
+    let mut greeting = json!(new(1).wants());
+    greeting["protocol"] = json!(2);
+    println!("{greeting}");
 
-    let View { log, hw, leads } = state.view();
-    Response { send: out.send, ack: out.ack, log, epochs: state.epochs(), hw, leads, state }
+    for line in std::io::stdin().lines() {
+        let Question { id, state, input, crash } = serde_json::from_str(&line?)?;
+        let mut state = state.unwrap_or_else(|| new(id));
+        let Output { send, ack, served, set, writes, .. } = step(&mut state, input, crash);
+
+        let ends = |range: RangeInclusive<u32>| [*range.start(), *range.end()];
+        let set = set.into_iter().map(|(name, time)| (name, time.map(ends))).collect();
+        let (View { log, hw, leads }, epochs, status) =
+            (state.view(), state.epochs(), state.status());
+        let response =
+            Response { send, ack, served, set, writes, log, epochs, hw, leads, status, state };
+        println!("{}", serde_json::to_string(&response)?);
+    }
+    Ok(())
 }
 
-fn main() -> Result<(), Box<dyn std::error::Error>> {
+fn main() -> Result<(), Box<dyn Error>> {
     let argument = std::env::args().nth(1);
     if argument.as_deref() == Some("list") {
         println!("{}", json!(BUGS));
         return Ok(());
     }
     let bug = from_value(json!(argument))?;
-
-    let timers = Raft::default().wants().timers;
-    println!("{}", json!({"protocol": 2, "controller": false, "timers": timers}));
-    for line in std::io::stdin().lines() {
-        let response = respond(serde_json::from_str(&line?)?, bug);
-        println!("{}", serde_json::to_string(&response)?);
-    }
-    Ok(())
+    serve(|me| Raft::new(me, bug))
 }

@@ -1,17 +1,19 @@
 //! Searches the Raft of the benchmark in this process.
 
-#[path = "../examples/raft.rs"]
+#[path = "raft/features.rs"]
+mod features;
+#[path = "../examples/full_raft.rs"]
 #[expect(dead_code, reason = "the example is a program too")]
-mod raft;
+mod full_raft;
 
 use std::cell::RefCell;
 use std::time::{Duration, Instant};
 
+use full_raft::raft::{BUGS, Bug, Message, Raft};
 use klog_blackbox::{
     Finding, Input, News, Output, Plan, Replica, Report, Subject, Trace, Verdict, View, Wants,
     replay,
 };
-use raft::{BUGS, Bug, Message, Raft};
 
 /// How a Raft is presented to the search.
 #[derive(Clone, Copy, Debug, PartialEq, Hash)]
@@ -89,6 +91,7 @@ impl Replica<u64> for Shelled {
     fn wants(&self) -> Wants {
         match self.shell {
             Shell::Ticking => Wants { timers: vec!["tick".into()], ..self.raft.wants() },
+            Shell::OneCandidate => Wants { tolerates: Some(0), ..self.raft.wants() },
             _ => self.raft.wants(),
         }
     }

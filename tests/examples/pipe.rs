@@ -1,5 +1,5 @@
-//! The pipe of `conform search` for any Rust library. Copy this file, implement [`Broker`], and call
-//! [`serve`]. It needs `serde_json`, and docs/pipe.md has the fields.
+//! The pipe of `conform search` for any Rust library. Copy this file, implement [`Broker`], and
+//! call [`serve`]. It needs `serde_json`, and docs/pipe.md has the fields.
 #![allow(dead_code, reason = "an adapter uses only what its library has")]
 #![allow(clippy::disallowed_methods, reason = "this program reads its arguments and its input")]
 

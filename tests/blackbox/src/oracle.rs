@@ -273,7 +273,7 @@ impl Oracle {
                     let question = self.spelled(broker, input);
                     return Err(self.fail(&format!("{problem}, after {question}")));
                 }
-                let (deeds, inputs) = (self.deeds_of(before, &answer), answer.inputs);
+                let (deeds, inputs) = (self.deeds_of(before, given, &answer), answer.inputs);
                 (self.broker_of(before, given, answer), deeds, inputs)
             }
             Err(Trouble::Died(how)) => {

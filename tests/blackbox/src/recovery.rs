@@ -58,7 +58,7 @@ impl Sought {
         goals.extend(wants.reads.then_some(Goal::Read));
         if !wants.controller {
             goals.push(Goal::CatchUp);
-            let sets = 1..1 << world.size.brokers;
+            let sets = 1..(1 << world.size.brokers) - 1;
             goals.extend(sets.filter(|down| world.tolerates(state, *down)).map(Goal::Without));
         }
         goals.retain(|goal| self.has(*goal) && state.doom.is_none());

@@ -214,6 +214,7 @@ impl Report {
             (self.wants.power_losses, "power losses", "power_losses"),
             (self.wants.reordering, "reordering", "reordering"),
             (self.wants.duplicates, "duplicates", "duplicates"),
+            (self.wants.reads, "reads", "reads"),
         ];
         let wishes = wishes.into_iter().filter(|(is_tried, ..)| !is_tried);
         let mut parts: Vec<String> = wishes
@@ -222,7 +223,9 @@ impl Report {
 
         let (writes, longer) =
             (self.wants.writes, self.reach.map_or(0, |reach| reach.longer_steps));
-        if writes > 0 && longer > 0 {
+        if writes == 0 {
+            parts.push("crashes within a step (greet with \"writes\")".into());
+        } else if longer > 0 {
             let steps = counted(longer, "steps");
             parts.push(format!("crashes after write {writes}, in {steps} (raise \"writes\")"));
         }

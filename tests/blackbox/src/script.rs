@@ -76,13 +76,16 @@ impl Setting {
 
     /// Guesses [`World::ticks`] at the start, and at the end of a path that has committed a write.
     pub fn ticks_along(&self, calm: &[Action]) -> Result<u16, Halted> {
-        let most = 32 + calm.iter().filter(|action| action.is_timer()).count() as u16;
+        let timers = calm.iter().filter(|action| action.is_timer()).count() as u16;
+        if self.oracle.wants.clock {
+            return Ok(timers.max(1));
+        }
         let mut world = self.roomy_world();
         let mut longest = 0;
         for state in [self.start()?, self.needed_by(calm).follow(calm)?.state] {
             for broker in world.ids() {
                 for timer in 0..self.oracle.wants.timers.len() as u8 {
-                    let (silent, then_shows) = world.silence(&state, broker, timer, most)?;
+                    let (silent, then_shows) = world.silence(&state, broker, timer, 32 + timers)?;
                     longest = longest.max(if then_shows { silent } else { 0 });
                 }
             }
@@ -228,8 +231,12 @@ impl Setting {
             last_led = world.leader(&state).map_or(last_led, |_| steps);
         }
         let write = whole[after..].iter().position(|it| matches!(it, Action::Produce { .. }));
-        let needed = if last_led == whole.len() { after + write.unwrap_or(0) } else { last_led };
-        Ok((needed + 1).clamp(after + STEPS_OF_AN_ATTEMPT, after + 4 * STEPS_OF_AN_ATTEMPT))
+        let needed = match write {
+            Some(write) if last_led == whole.len() => after + write,
+            _ if last_led == whole.len() => after,
+            _ => last_led.min(after + 4 * STEPS_OF_AN_ATTEMPT),
+        };
+        Ok((needed + 1).max(after + STEPS_OF_AN_ATTEMPT))
     }
 }
 

@@ -12,6 +12,8 @@ use crate::script::{Setting, Way};
 
 /// Shortening a finding gets as much work as finding it took, or else this for each of its steps.
 const TO_SHORTEN_A_STEP: u64 = 40 * INPUT;
+/// Each cut of a stall takes fair runs.
+const TO_SHORTEN_A_STALL: u64 = 250 * INPUT;
 
 /// If at most this many steps are left, the search for a shortest way gets this much work.
 const FEW_STEPS: usize = 16;
@@ -67,7 +69,9 @@ impl Search<'_> {
 /// way is a shortest one of that size.
 fn shorten(setting: &Setting, way: &Way, work: u64) -> (Way, bool) {
     let oracle = &setting.oracle;
-    oracle.allow(work.max(TO_SHORTEN_A_STEP * way.path().len() as u64));
+    let of_a_step =
+        if matches!(way, Way::Stall(..)) { TO_SHORTEN_A_STALL } else { TO_SHORTEN_A_STEP };
+    oracle.allow(work.max(of_a_step * way.path().len() as u64));
     let way = setting.shorten(way).unwrap_or_else(|Halted| way.clone());
     let (Way::Violation(path), Ok(start)) = (&way, setting.start()) else { return (way, false) };
     if path.len() > FEW_STEPS {

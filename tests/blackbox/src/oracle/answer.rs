@@ -143,7 +143,7 @@ impl Oracle {
         Some(format!("names broker {stranger}, but there are 1 to {}", self.count))
     }
 
-    pub(super) fn deeds_of(&self, before: &Broker, answer: &Answer) -> Deeds {
+    pub(super) fn deeds_of(&self, before: &Broker, given: &Given, answer: &Answer) -> Deeds {
         let (old, new) = (&*before.view, &answer.view);
         let mut send: SmallVec<(Node, u32), 4> = SmallVec::new();
         for letter in &answer.send {
@@ -176,7 +176,10 @@ impl Oracle {
             compacted: old.entries().take_while(is_compacted).collect(),
             is_shown,
             // A history changes at every input, so it says nothing.
-            is_change: is_shown || answer.state != before.state && !answer.is_history,
+            is_change: is_shown
+                || answer.writes > 0
+                || given.crash.is_some()
+                || answer.state != before.state && !answer.is_history,
             takes_the_lead: new.leads.is_some() && new.leads != old.leads,
             commits: new.committed() > old.committed().min(kept) || !answer.ack.is_empty(),
             truncates: kept < old.end(),

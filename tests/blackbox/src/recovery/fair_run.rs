@@ -44,7 +44,9 @@ const MOST_STATES_OF_BROKERS: usize = 1_000;
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Patience {
-    /// Only the briefest attempts. If they fail, the outcome is undecided.
+    /// Only two attempts. If they fail, the outcome is undecided.
+    Glance,
+    /// The same with all those that repeat no stir.
     Brief,
     /// The same with all attempts.
     Attempts,
@@ -108,6 +110,7 @@ impl FairRun<'_, '_> {
     fn decide(&mut self, patience: Patience) -> Result<(Outcome, Vec<Action>), End> {
         let kinds = match patience {
             _ if self.world.oracle.wants.timers.is_empty() => &[(1, 1)],
+            Patience::Glance => &[(1, 2)],
             Patience::Brief => &ATTEMPTS[..1],
             _ => &ATTEMPTS[..],
         };
@@ -120,7 +123,7 @@ impl FairRun<'_, '_> {
         }
 
         let is_stalled = match patience {
-            Patience::Brief | Patience::Attempts => false,
+            Patience::Glance | Patience::Brief | Patience::Attempts => false,
             Patience::Usual => self.visit_all(MOST_WORK)?,
             Patience::Full => self.visit_all(u64::MAX)?,
         };

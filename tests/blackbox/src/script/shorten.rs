@@ -27,13 +27,15 @@ impl Setting {
     /// Long attempts take too long to be made for each cut, so it first tries brief ones.
     fn shorten_stall(&self, path: &[Action], goal: Goal, outcome: Outcome) -> Result<Way, Halted> {
         let allowed = self.oracle.allowed();
-        for patience in [Patience::Brief, Patience::Attempts] {
+        let last = if outcome == Outcome::Stalled { Patience::Usual } else { Patience::Attempts };
+        for patience in [Patience::Glance, Patience::Brief, last] {
+            let failure = if patience == last { outcome } else { Outcome::Undecided };
             self.oracle.allow(allowed);
             let shorter = self.cut(path, |world, end| {
                 end.finding.is_none()
                     && self.sought.goals(world, &end.state).contains(&goal)
                     && pursue(world, &end.state, goal, patience)
-                        .is_ok_and(|it| it.outcome == Outcome::Undecided)
+                        .is_ok_and(|it| it.outcome == failure)
             });
 
             self.oracle.allow(u64::MAX);

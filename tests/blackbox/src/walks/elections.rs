@@ -12,6 +12,9 @@ use crate::world::bit;
 /// How often a candidate stands in one round. It may first have to catch up with the epoch.
 const CANDIDACIES: usize = 3;
 
+/// How many batches a leader sends to bring one follower up to date.
+const BATCHES: usize = 5;
+
 /// What the voters do before they are asked. Designs differ, so a walker learns what wins.
 #[derive(Clone, Copy, PartialEq)]
 enum Style {
@@ -64,6 +67,54 @@ impl Walker<'_> {
             self.lead(leader, &[leader, candidate])?;
         }
 
+        self.elect(candidate)
+    }
+
+    /// A leader's last writes reach one follower, whose reply is often held. The others replace
+    /// those writes, and elect that leader again. What it believes of that follower is then wrong.
+    pub(super) fn come_back(&mut self, old: Node) -> Walking {
+        let follower = self.shuffled_others(old)[0];
+        self.lead(old, &[old, follower])?;
+        for _ in 0..=self.random.below(3) {
+            self.step(Action::Produce { broker: old })?;
+        }
+        for _ in 0..BATCHES {
+            if !self.view(follower).is_behind(self.view(old)) {
+                break;
+            }
+            self.release(follower, old)?;
+            self.talk(&[old])?;
+            if self.trail.state.link(old, follower) == 0 {
+                self.stir(old)?;
+            }
+            self.release(old, follower)?;
+            self.talk(&[follower])?;
+        }
+        if self.chance(75) {
+            self.hold(follower, old, 0);
+        } else {
+            self.release(follower, old)?;
+        }
+
+        self.shunned = bit(old) | bit(follower);
+        self.fail_over(Some(old))?;
+        self.shunned = bit(follower);
+        if let Some(new) = self.world.leader(&self.trail.state).filter(|new| *new != old) {
+            if !self.view(old).is_behind(self.view(new)) || self.chance(20) {
+                self.step(Action::Produce { broker: new })?;
+            }
+            self.lead(new, &[new, old])?;
+            self.elect(old)?;
+        }
+        if self.world.is_leader(&self.trail.state, old) && self.chance(70) {
+            self.release(follower, old)?;
+            self.replicate(old)?;
+        }
+        self.shunned = 0;
+        Continue(())
+    }
+
+    fn elect(&mut self, candidate: Node) -> Walking {
         let best = self.campaigns.best();
         let is_simple = best == Style::Plain && self.world.ticks == 1;
         let style = if self.chance(if is_simple { 10 } else { 25 }) {

@@ -24,6 +24,7 @@ impl Walker<'_> {
         let failovers = if has_crashed || self.is_at_stake() { 80 } else { 40 };
 
         let wants = &self.world.oracle.wants;
+        let may_come_back = !wants.controller && self.world.size.brokers == 5;
         let reads = if wants.reads && self.stale_leader().is_some() { 50 } else { self.mood.reads };
 
         if wants.reads && self.chance(reads) {
@@ -38,6 +39,10 @@ impl Walker<'_> {
             && let Some((from, to)) = self.late_link()
         {
             self.release(from, to)
+        } else if let Some(leader) =
+            leader.filter(|_| may_come_back && self.chance(self.mood.comebacks / 8))
+        {
+            self.come_back(leader)
         } else if let Some(leader) = leader.filter(|_| !self.chance(failovers)) {
             self.replicate(leader)
         } else {

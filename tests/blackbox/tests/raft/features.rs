@@ -22,7 +22,7 @@ const BUGS: [(&[Word], Word, &str, &str); 14] = [
     (&[Snapshots], CompactsAll, "snapshots-are-committed", "`compact`"),
     (&[Snapshots, Reordering], DropsTail, "-survives", "TRUNCATES"),
     (&[Snapshots], OmitsRecord, "states-agree", "had the state [1]"),
-    (&[Snapshots], KeepsSnapshot, "catches-up", "[<1]"),
+    (&[Snapshots], KeepsSnapshot, "", "has a snapshot below offset"),
     (&[Members], ChangesTwice, "", "knows voters"),
     (&[Crashes], SendsFirst, "", "CRASHES before write 1"),
     (&[Slow], RepliesEarly, "", "restarts"),
@@ -135,8 +135,9 @@ fn sleep_sets_keep_every_state_with_each_feature() {
     }
 }
 
-/// It cannot be cloned, and `alter` changes what it asks for, shows or does.
-struct Altered(Full, Alteration);
+/// It cannot be cloned, and the alteration changes what it asks for, shows or does. Its disk is
+/// torn between the two writes of the action `sync`.
+struct Altered(Full, Alteration, bool);
 
 #[derive(Clone, Copy)]
 enum Alteration {
@@ -151,6 +152,7 @@ impl Replica<u64> for Altered {
     type Message = Message;
 
     fn take(&mut self, input: Input<Message>, output: &mut Output<Message, u64>) {
+        assert!(!self.2, "the disk is torn");
         self.0.take(input, output);
         if let Alteration::Output(alter) = self.1 {
             alter(output);
@@ -186,7 +188,12 @@ impl Replica<u64> for Altered {
     }
 
     fn act(&mut self, name: &str, peer: Option<u8>, output: &mut Output<Message, u64>) {
-        if name != "idle" {
+        if name == "sync" {
+            output.write();
+            self.2 = true;
+            output.write();
+            self.2 = false;
+        } else if name != "idle" {
             self.0.act(name, peer, output);
         }
     }
@@ -198,7 +205,10 @@ impl Replica<u64> for Altered {
 }
 
 fn altered(plan: &Plan, words: &'static [Word], alteration: Alteration) -> Result<Report, String> {
-    plan.search(&Subject::rebuilt(move |me| Altered(Full::new(me, words), alteration)), &|_| {})
+    plan.search(
+        &Subject::rebuilt(move |me| Altered(Full::new(me, words), alteration, false)),
+        &|_| {},
+    )
 }
 
 #[test]
@@ -213,6 +223,16 @@ fn a_type_that_cannot_be_cloned_has_the_same_states_and_bugs() {
         assert_eq!(verdict(Plan::default(), &[Crashes, SendsFirst]), Verdict::Failed);
         assert_eq!(verdict(brief(), &[Crashes]), Verdict::Passed);
     }
+}
+
+#[test]
+fn a_broker_dies_within_an_action_that_shows_nothing() {
+    let syncs = Alteration::Wants(|wants| {
+        wants.actions.insert("sync".into(), Operation { max: 1, peer: false });
+        wants.writes = 2;
+    });
+    let text = in_one_line(&altered(&brief(), &[], syncs).unwrap().text(200));
+    assert!(text.contains("CRASHES before write 2") && text.contains("is torn"), "{text}");
 }
 
 #[test]

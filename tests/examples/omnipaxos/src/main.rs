@@ -14,7 +14,7 @@
 //! - `marks`: an entry is committed if a read marks it as decided.
 //! - `strict`: a broker dies if its decided index falls, or if it addresses a stranger.
 
-use std::{cell::RefCell, collections::BTreeSet, rc::Rc, sync::LazyLock};
+use std::{cell::RefCell, collections::BTreeSet, rc::Rc};
 
 use omnipaxos::ballot_leader_election::Ballot;
 use omnipaxos::messages::Message;
@@ -29,9 +29,8 @@ use serde_json::{Value, json};
 mod pipe;
 
 fn on(word: &str) -> bool {
-    static WORDS: LazyLock<BTreeSet<String>> = LazyLock::new(|| std::env::args().collect());
     let all = ["heartbeats", "snapshots", "members", "batches", "crashes", "forwards", "flexible"];
-    WORDS.contains(word) || WORDS.contains("all") && all.contains(&word)
+    pipe::has(word) || all.contains(&word) && pipe::has("all")
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -59,6 +59,8 @@ pub enum Word {
     Members,
     /// A change may begin before the last one is committed.
     ChangesTwice,
+    /// It may begin before the leader has committed in its own term. This needs four voters.
+    ChangesEarly,
 
     /// A step writes before it sends.
     Crashes,
@@ -359,8 +361,9 @@ impl Full {
         let Raft { me, term, commit, ref log, .. } = self.raft;
         let voters = self.raft.voters() ^ 1 << (peer - 1);
         let is_settled = log[commit..].iter().all(|(_, record)| *record < VOTERS);
-        let is_safe =
-            self.raft.term_before(commit) == term && (is_settled || self.has(Word::ChangesTwice));
+        let has_committed = self.raft.term_before(commit) == term;
+        let is_safe = (has_committed || self.has(Word::ChangesEarly))
+            && (is_settled || self.has(Word::ChangesTwice));
 
         if self.leads()
             && is_safe

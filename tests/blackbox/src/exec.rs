@@ -121,7 +121,7 @@ pub struct Response {
 
 /// A number in any unit of time, or the least and the most of a range.
 #[derive(Deserialize, JsonSchema)]
-#[serde(untagged, expecting = "a duration must be a whole number, or a list of two")]
+#[serde(untagged, expecting = "a duration must be a whole number of 32 bits, or two of them")]
 enum Duration {
     Exact(u32),
     Range([u32; 2]),

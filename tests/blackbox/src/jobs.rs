@@ -6,6 +6,7 @@
 
 mod conclude;
 
+use std::collections::BTreeSet;
 use std::fmt::{self, Display};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -74,6 +75,8 @@ pub enum End {
 pub struct Done {
     pub runs: Vec<Run>,
     pub reach: Reach,
+    /// The texts that facts have had.
+    pub texts: BTreeSet<String>,
     /// How many jobs are complete.
     pub jobs: usize,
     pub end: Option<End>,
@@ -270,6 +273,7 @@ impl Search<'_> {
         }
 
         done.reach += walker.world.reach;
+        done.texts.extend(setting.oracle.texts());
         done.runs.push(Run {
             has_acknowledged: walker.world.reach.acknowledgements > 0,
             walks: Some(walker.walks),
@@ -313,6 +317,7 @@ impl Search<'_> {
         let halt = setting.oracle.halt();
         let is_complete = found.bound.is_none() && found.left_out == 0;
         done.reach += found.reach;
+        done.texts.extend(setting.oracle.texts());
         done.runs.push(Run {
             states: Some(found.states),
             bounded_by: match halt {
@@ -336,6 +341,7 @@ impl Done {
     pub fn add(&mut self, later: Self) {
         self.runs.extend(later.runs);
         self.reach += later.reach;
+        self.texts.extend(later.texts);
         self.jobs += later.jobs;
         self.end = later.end;
     }

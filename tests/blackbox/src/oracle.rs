@@ -3,10 +3,12 @@
 
 mod answer;
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use klog_launch::pipe::shortened;
+use klog_show::predicate::as_word;
 use klog_trace::action::Node;
 use klog_trace::searched::{Finding, View, Wants};
 use levelwise::intern::Interner;
@@ -124,6 +126,13 @@ impl Oracle {
             Input::Message { body, .. } => Some(self.program.body(*body)),
             _ => None,
         }
+    }
+
+    /// Every text that a fact has had, as an invariant spells it.
+    pub fn texts(&self) -> BTreeSet<String> {
+        let notes = self.notes();
+        let facts = notes.views.iter().flat_map(|view| view.status.facts.values());
+        facts.filter_map(Value::as_str).collect::<BTreeSet<_>>().into_iter().map(as_word).collect()
     }
 
     /// An estimate of the memory that the answers take.
@@ -269,7 +278,7 @@ impl Oracle {
                 if given.crash.is_some() {
                     answer.view = View::clone(&before.view);
                 }
-                if let Some(problem) = self.fault_in(&answer) {
+                if let Some(problem) = self.fault_in(before, &answer) {
                     let question = self.spelled(broker, input);
                     return Err(self.fail(&format!("{problem}, after {question}")));
                 }

@@ -138,6 +138,9 @@ impl Plan {
                     .iter()
                     .map(|invariant| invariant.name().into())
                     .collect(),
+                unseen_texts: (self.invariants.iter().flat_map(Invariant::texts))
+                    .filter(|text| !done.texts.contains(text))
+                    .collect(),
                 runs: done.runs,
             })
         })

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use klog_show::predicate::Invariant;
-use klog_trace::searched::{Action, Finding, Goal, Header, Step, Trace, Wants};
+use klog_trace::searched::{Action, Finding, Goal, Header, Size, Step, Trace};
 use levelwise::walks::Random;
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::judge::{built_in_finding, require_shown};
 use crate::oracle::{Halted, Oracle};
@@ -56,10 +56,11 @@ pub fn replay(subject: &Subject, trace: &Trace) -> Result<Replayed, String> {
 fn setting_of(subject: &Subject, trace: &Trace) -> Result<Setting, Halt> {
     let Header { size, kind_world, .. } = trace.header;
     let oracle = Arc::new(Oracle::start(subject, size.brokers, Arc::new(|_| false))?);
-    if (Wants { accept: trace.header.wants.accept.clone(), ..oracle.wants.clone() })
-        != trace.header.wants
-    {
-        let problem = "the replica's greeting asks for another world than the trace has";
+    let [now, then] = [&oracle.wants, &trace.header.wants].map(|wants| json!(wants));
+    let mut fields =
+        [&now, &then].into_iter().filter_map(Value::as_object).flat_map(|it| it.keys());
+    if let Some(field) = fields.find(|field| *field != "accept" && now[field] != then[field]) {
+        let problem = format!("the replica greets with another `{field}` than the trace has");
         return Err(Halt::Broken(format!("{problem}; search it again with --record")));
     }
 
@@ -97,6 +98,11 @@ fn take_again(setting: &Setting, recorded: &[Step]) -> Result<(Option<Way>, Repl
 
     // Other messages can disarm a script, although the bug is still there.
     if way.is_none() && shapes(&setting.steps(&path)?) != shapes(recorded) {
+        let Size { brokers, records, failures, timers, reads, actions } = setting.size;
+        let [records, failures, reads] = [records, failures, reads].map(|it| it.saturating_add(1));
+        let timers = timers.saturating_mul(2);
+        let setting = &setting.sized(Size { brokers, records, failures, timers, reads, actions });
+
         let mut walker = Walker::new(setting, Random::new(0, 0))?;
         walker.learn(
             path.split(|action| matches!(action, Action::Isolate { .. })).next().unwrap_or(&[]),

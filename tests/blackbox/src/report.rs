@@ -40,6 +40,8 @@ pub struct Report {
     pub kind_world: bool,
     /// The names of the user's invariants.
     pub invariants: Vec<String>,
+    /// The texts in those that no fact has had. They may be misspelled.
+    pub unseen_texts: Vec<String>,
     /// The stalls that the user has accepted.
     pub accepted: Vec<String>,
     /// The size that the user has set.
@@ -236,6 +238,7 @@ impl Report {
             ));
         }
         parts.extend(self.accepted.iter().map(|name| format!("{name} (accepted)")));
+        parts.extend(self.unseen_texts.iter().map(|text| format!("`{text}` (no fact had it)")));
         if self.kind_world {
             parts.push("stale news (drop --kind-world)".into());
         }

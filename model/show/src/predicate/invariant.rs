@@ -79,6 +79,11 @@ impl Invariant {
     pub fn fields(&self) -> BTreeSet<String> {
         self.term.fields()
     }
+
+    /// The texts with which it compares something, such as `leader` in `facts.role = leader`.
+    pub fn texts(&self) -> BTreeSet<String> {
+        self.term.words()
+    }
 }
 
 impl fmt::Display for Invariant {

@@ -105,6 +105,15 @@ impl Term {
         fields
     }
 
+    /// The words that the term has as values.
+    pub(super) fn words(&self) -> BTreeSet<String> {
+        let word = |term: &Self| match term {
+            Self::Value(Value::Word(word)) => Some(word.to_string()),
+            _ => None,
+        };
+        self.subterms().into_iter().filter_map(word).collect()
+    }
+
     fn cluster_terms(&self) -> impl Iterator<Item = &ClusterTerm> {
         self.subterms().into_iter().filter_map(|term| match term {
             Self::OfCluster(term) => Some(&**term),

@@ -175,8 +175,9 @@ pub fn explanation(trace: &Trace) -> String {
         Finding::Undecided { after, .. } => stall(
             trace,
             after,
-            "Its states keep changing, so it may recover later than any attempt has waited. If \
-             it should have, that is a bug. If not, shorten its timeouts.",
+            "Its states keep changing, as they do with a counter or without a `digest`, so it may \
+             recover later than any attempt has waited. If it should have, that is a bug. If not, \
+             shorten its timeouts.",
         ),
     }
 }

@@ -24,6 +24,8 @@ pub struct Broker {
     pub view: Arc<View>,
     /// The highest record in its log, or in the acknowledgements of its last step.
     pub last_record: u8,
+    /// Its `log_start` when it first started.
+    pub first_offset: u64,
     /// One bit for each kind of work that is waiting.
     pub pending: u8,
     /// What was wrong with its last step, whatever the other brokers do.
@@ -76,7 +78,14 @@ fn index_of(name: &str, names: &[String]) -> Option<u8> {
 }
 
 impl Oracle {
-    pub(super) fn fault_in(&self, answer: &Answer) -> Option<String> {
+    pub(super) fn fault_in(&self, before: &Broker, answer: &Answer) -> Option<String> {
+        // Its snapshot would count as a copy of that record.
+        if let Some(ack) = answer.ack.iter().find(|ack| ack.offset < before.first_offset) {
+            return Some(format!(
+                "acknowledges offset {}, which is below its first `log_start`",
+                ack.offset
+            ));
+        }
         self.fault_in_view(&answer.view)
             .or_else(|| self.fault_in_output(answer))
             .or_else(|| self.fault_in_timers(answer))
@@ -202,9 +211,12 @@ impl Oracle {
         let pending = view.status.pending.iter().filter_map(|it| index_of(it, &self.wants.work));
         let pending = pending.fold(0, |bits, index| bits | 1 << index);
 
+        let first_offset =
+            if before.state == UNBORN { view.status.log_start } else { before.first_offset };
+
         let views = &mut self.notes().views;
         let view = views.get(&view).cloned().unwrap_or_else(|| view.into());
         views.insert(Arc::clone(&view));
-        Broker { id: before.id, state, view, last_record, pending, finding }
+        Broker { id: before.id, state, view, last_record, first_offset, pending, finding }
     }
 }

@@ -117,10 +117,51 @@ impl Walker<'_> {
         if !self.try_actions(broker)? {
             return Continue(());
         }
+        if Some(broker) == leader && self.world.size.brokers > 3 && self.chance(25) {
+            return self.compete(broker);
+        }
         self.spread(broker)?;
         if self.chance(30) && self.try_actions(broker)? {
             self.spread(broker)?;
         }
+        Continue(())
+    }
+
+    /// A leader's change reaches at most one broker. Another leader makes a change of its own, and
+    /// then the first stands again.
+    fn compete(&mut self, old: Node) -> Walking {
+        self.talk(&[old])?;
+        self.shunned = bit(old);
+        let others = self.shuffled_others(old);
+        let joins = |id: &Node| self.world.voters(&self.trail.state, *id) & bit(*id) == 0;
+        let ally = others.iter().copied().find(joins).unwrap_or(others[0]);
+        if self.chance(50) {
+            self.lead(old, &[old, ally])?;
+            self.shunned |= bit(ally);
+        }
+
+        self.fail_over(Some(old))?;
+        let new = self.world.leader(&self.trail.state).filter(|new| *new != old);
+        if let Some(new) = new {
+            if self.chance(70) {
+                self.try_actions(new)?;
+            }
+            self.step(Action::Produce { broker: new })?;
+            let mut followers = self.shuffled_others(new);
+            followers.retain(|id| self.world.members(&self.trail.state) & bit(*id) != 0);
+            if let Some(&follower) = followers.first() {
+                self.lead(new, &[new, follower])?;
+            }
+
+            // It must hear of the new epoch, but not of the new entries.
+            self.shunned = bit(new);
+            self.reconnect(old, new)?;
+            for other in followers.into_iter().skip(1) {
+                self.lead(old, &[old, other])?;
+            }
+            self.elect(old)?;
+        }
+        self.shunned = 0;
         Continue(())
     }
 
@@ -133,7 +174,9 @@ impl Walker<'_> {
             }
             let mut peers = vec![None];
             if operations.values().nth(action.into()).is_some_and(|it| it.peer) {
+                let shunned = std::mem::take(&mut self.shunned);
                 peers = self.shuffled_others(broker).into_iter().map(Some).collect();
+                self.shunned = shunned;
                 peers.insert(self.random.below(peers.len() + 1), Some(broker));
                 if self.chance(30) {
                     peers.sort_by_key(|peer| {

@@ -114,7 +114,7 @@ impl Walker<'_> {
         Continue(())
     }
 
-    fn elect(&mut self, candidate: Node) -> Walking {
+    pub(super) fn elect(&mut self, candidate: Node) -> Walking {
         let best = self.campaigns.best();
         let is_simple = best == Style::Plain && self.world.ticks == 1;
         let style = if self.chance(if is_simple { 10 } else { 25 }) {

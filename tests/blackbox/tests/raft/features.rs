@@ -11,7 +11,7 @@ use crate::full_raft::Word::{self, *};
 use crate::full_raft::{Full, Message};
 
 /// The features that a bug needs, the bug, the property that it breaks, and words of its trace.
-const BUGS: [(&[Word], Word, &str, &str); 14] = [
+const BUGS: [(&[Word], Word, &str, &str); 15] = [
     (&[], WaitsForAll, "outlives-a-minority", "goes down for good"),
     (&[], EmptyHeartbeats, "catches-up", "committed entries do not reach b"),
     (&[Reads], ReadsAlone, "reads-are-fresh", "was acknowledged there in step"),
@@ -24,6 +24,7 @@ const BUGS: [(&[Word], Word, &str, &str); 14] = [
     (&[Snapshots], OmitsRecord, "states-agree", "had the state [1]"),
     (&[Snapshots], KeepsSnapshot, "", "has a snapshot below offset"),
     (&[Members], ChangesTwice, "", "knows voters"),
+    (&[Members], ChangesEarly, "", "knows voters"),
     (&[Crashes], SendsFirst, "", "CRASHES before write 1"),
     (&[Slow], RepliesEarly, "", "restarts"),
 ];
@@ -111,6 +112,8 @@ fn an_invariant_reads_the_facts_that_a_trace_shows() {
 
     let text = with("one: count(broker: facts.role = leader) <= 1").unwrap().text(200);
     assert!(text.contains("one is VIOLATED") && text.contains("[term=1]"), "{text}");
+    let misspelled = with("x: all broker: facts.role != leadr").unwrap().text(1_000);
+    assert!(misspelled.contains("`leadr` (no fact had it)"), "{misspelled}");
     assert!(with("x: b1.facts.trem > 0").unwrap_err().contains("shows no fact `trem`"));
     assert!(Invariant::parse("x: b1.facts.term > 0", 3).is_err(), "the model has no facts");
 }
@@ -288,6 +291,7 @@ fn a_misuse_of_the_protocol_is_one_line() {
         (&[Snapshots][..], Wants(compact), "a `max` from 1 to 15"),
         (&[Leases], Wants(|wants| wants.clock = false), "has not greeted with `clock`"),
         (&[], Status(|status| status.pending.push("sync".into())), "its `work` lacks"),
+        (&[], Status(|status| status.log_start = 9), "below its first `log_start`"),
         (&[], Status(|status| status.voters = Some(vec![9])), "names broker 9"),
         (&[], Status(|it| _ = it.facts.insert("x".into(), 0.5.into())), "no whole number"),
         (&[], Output(|out| out.served.push(Served { read: 1, end: 0 })), "greeted with `reads`"),

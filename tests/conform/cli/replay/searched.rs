@@ -71,5 +71,10 @@ fn extent(&Replayed { steps, taken, walks, .. }: &Replayed) -> String {
         0 => String::new(),
         _ => format!(" Its steps differ from the trace's, so {walks} walks went near them too."),
     };
-    format!("The replica took {took}, and then acknowledged a new record.{near} Nothing was wrong.")
+    let advice =
+        if taken < steps { " It may have got around a bug, so search it too." } else { "" };
+    format!(
+        "The replica took {took}, and then acknowledged a new record.{near} Nothing was wrong.\
+         {advice}"
+    )
 }

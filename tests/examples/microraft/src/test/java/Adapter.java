@@ -102,7 +102,8 @@ final class Adapter implements Pipe.Broker, RaftNodeExecutor, Transport, StateMa
             .setRaftNodeReportPublishPeriodSecs(1)
             .setAppendEntriesRequestBatchSize(has("batches") ? 1 : 10)
             .setMaxPendingLogEntryCount(features.contains("one-pending") ? 1 : 20)
-            .setCommitCountToTakeSnapshot(has("snapshots") ? 3 : 60);
+            // A tenth of this count stays in the log behind a snapshot.
+            .setCommitCountToTakeSnapshot(has("snapshots") ? 3 : has("compact") ? 19 : 60);
     InstantSource clock = () -> Instant.ofEpochMilli(nowTimestamp);
     var builder = RaftNode.newBuilder().setGroupId("g").setConfig(config.build()).setStore(disk);
     builder.setExecutor(this).setTransport(this).setStateMachine(this);

@@ -5,7 +5,7 @@ s/^(raft = ).*(".[0-9.]+").*/\1\2/
 s/^protobuf = .*/protobuf = "~2.0"/
 
 s/^mod pipe;/&\nmod old;/
-s/^use raft::\{StateRole.*/use old::*;\nuse raft::{StateRole::Leader, eraftpb::*, *};\nuse old::RawNode;/
+s/^use raft::\{State.*/use {old::*, old::RawNode, raft::{StateRole::Leader, eraftpb::*, *}};/
 s/^struct Disk/pub &/
 s/node: RawNode<Disk>/node: RawNode/
 s/Config::new\(id\)/Config { id, ..Config::default() }/

@@ -6,9 +6,8 @@ mod pipe;
 use pipe::emit;
 use protobuf::Message as _;
 use raft::{StateRole::Leader, eraftpb::ConfChangeTransition::*, prelude::*, *};
-use serde_json::{Value, json};
+use serde_json::{Value, from_value, json};
 
-/// Features, and the work that each makes slow.
 const WORK: [(&str, &str); 3] =
     [("batches", "ready"), ("slow-disk", "flush"), ("slow-apply", "apply")];
 
@@ -82,12 +81,11 @@ struct Broker {
 }
 
 fn boot(id: u64, disk: Disk, attempts: u8) -> Broker {
-    let mut config = Config::new(id);
+    let mut config = Config { applied: disk.applied(), ..Config::new(id) };
     (config.heartbeat_tick, config.election_tick) = (1, 2);
     (config.min_election_tick, config.max_election_tick) = (2, 3); // That leaves no randomness.
     (config.pre_vote, config.check_quorum) = (on("pre-vote"), on("check-quorum"));
     (config.max_inflight_msgs, config.batch_append) = (2, on("batches"));
-    config.applied = disk.applied();
     let logger = slog::Logger::root(slog::Discard, slog::o!());
     let node = RawNode::new(&config, disk.clone(), &logger).unwrap();
     Broker { node, flushed: disk, unflushed: vec![], unapplied: vec![], reads: vec![], attempts }
@@ -109,7 +107,7 @@ impl pipe::Broker for Broker {
         let number = |field: &str| input[field].as_u64().unwrap();
         match input.get("name").unwrap_or(&input["kind"]).as_str().unwrap() {
             "message" => {
-                let wire: Vec<u8> = serde_json::from_value(input["body"]["wire"].clone()).unwrap();
+                let wire: Vec<u8> = from_value(input["body"]["_wire"].clone()).unwrap();
                 _ = node.step(Message::parse_from_bytes(&wire).unwrap());
             }
             "tick" => {
@@ -271,8 +269,8 @@ fn record(entry: &Entry) -> Option<u8> {
 
 fn send(messages: Vec<Message>) {
     for message in messages {
-        let body = json!({"is": format!("{message:?}"), "wire": message.write_to_bytes().unwrap()});
-        emit("send", json!({"to": message.to, "body": body}));
+        let (text, wire) = (format!("{message:?}"), message.write_to_bytes().unwrap());
+        emit("send", json!({"to": message.to, "body": {"is": text, "_wire": wire}}));
     }
 }
 
@@ -286,11 +284,13 @@ fn main() {
         ("removals", "remove", json!({"max": 2, "peer": true})),
     ];
     let actions = actions.into_iter().filter(|it| on(it.0));
+    let stalls = ["acknowledges-again", "outlives-a-minority", "catches-up"];
     pipe::serve::<Broker>(json!({
         "controller": false,
         "timers": ["tick"],
         "actions": Value::from_iter(actions.map(|(_, name, limits)| (name, limits))),
         "work": Vec::from_iter(WORK.iter().filter(|it| on(it.0)).map(|it| it.1)),
+        "accept": if pipe::has("may-stall") { &stalls[..] } else { &[] },
         "reads": on("reads"),
         "power_losses": on("power"),
         "writes": if on("crashes") { 4 } else { 0 },

@@ -146,7 +146,8 @@ class Broker:
         self.matches: dict[object, int] = {}
 
     def is_spare(self) -> bool:
-        return self.me not in self.members and self.raft.private("raftLog")[-1][1] == 1
+        """An operator starts a new member once it is added, so until then it does nothing."""
+        return self.me not in self.members and self.raft.raftCurrentTerm == 0
 
     def may_change_members(self) -> bool:
         changes = [at for command, at, _ in self.raft.private("raftLog")[:] if command[0] == 2]

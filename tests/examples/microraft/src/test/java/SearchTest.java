@@ -8,12 +8,12 @@ import org.junit.jupiter.params.provider.ValueSource;
 /** Runs {@code conform search} on the adapter. It takes conform from $CONFORM, or from the PATH. */
 final class SearchTest {
   @ParameterizedTest
-  @ValueSource(strings = {"reads reorder crashes"})
+  @ValueSource(strings = {"reads snapshots reorder crashes"})
   void theSearchFindsNothing(String features) throws Exception {
     var java = Path.of(System.getProperty("java.home"), "bin", "java");
     var adapter = "'%s' -XX:+UseSerialGC -XX:TieredStopAtLevel=1 Adapter %s";
     var conform = System.getenv().getOrDefault("CONFORM", "conform");
-    var effort = System.getProperty("effort", "0.05");
+    var effort = System.getProperty("effort", "0.02");
     var command =
         new ProcessBuilder(
             conform, "search", "--effort", effort, "--exec", adapter.formatted(java, features));

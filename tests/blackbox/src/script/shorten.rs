@@ -1,6 +1,7 @@
 //! Shortens the path of a walk.
 
 use std::collections::BTreeMap;
+use std::iter::successors;
 use std::mem::discriminant;
 
 use klog_trace::searched::{Action, Goal};
@@ -65,7 +66,12 @@ impl Setting {
             let followed = self.follow_in(world, script).ok()?;
             is_hit(world, &followed).then_some(followed.path)
         };
-        let mut path = without_runs(path.to_vec(), follow);
+        // A stall often begins long before its walk ends.
+        let lengths = successors(Some(1), |length| Some(length + 1 + length / 3));
+        let mut prefixes = lengths.take_while(|length| *length < path.len());
+        let prefix = prefixes.find_map(|length| follow(&path[..length]));
+
+        let mut path = without_runs(prefix.unwrap_or_else(|| path.to_vec()), follow);
         while let Some(shorter) = without_one(&path, follow)
             .or_else(|| self.without_a_cause(&path, follow))
             .or_else(|| without_two(&path, follow))

@@ -21,10 +21,10 @@ jobs:
       matrix:
         stages:
           - workflow rustdoc packages upgrade-older
-          - brokers clients upgrade browser drivers libraries tutorial
+          - brokers clients upgrade browser drivers tutorial
           - engine slow-config slow-model slow-code tasks guides audit walks simulator results kafka
           - mutants planted former-faults
-          - benchmark
+          - libraries benchmark
           - counts million
           - census
           - billion

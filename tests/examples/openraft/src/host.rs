@@ -120,6 +120,7 @@ pub fn serve<B: pipe::Broker>(work: &[&str], actions: &[(&str, &str, bool)]) {
             let file = at.file().rsplit("/src/").next().unwrap();
             let message = panic.payload_as_str().unwrap_or_default().replace('\n', " ");
             eprintln!("{file}:{}: {message}", at.line());
+            #[allow(clippy::disallowed_methods, reason = "tokio would catch any unwinding")]
             std::process::exit(101);
         }
     }));

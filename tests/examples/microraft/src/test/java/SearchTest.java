@@ -7,8 +7,9 @@ import org.junit.jupiter.params.provider.ValueSource;
 
 /** Runs {@code conform search} on the adapter. It takes conform from $CONFORM, or from the PATH. */
 final class SearchTest {
+  /** These features avoid what docs/findings/microraft.md lists. */
   @ParameterizedTest
-  @ValueSource(strings = {"reads snapshots reorder crashes"})
+  @ValueSource(strings = {"reads snapshots reorder crashes may-stall"})
   void theSearchFindsNothing(String features) throws Exception {
     var java = Path.of(System.getProperty("java.home"), "bin", "java");
     var adapter = "'%s' -XX:+UseSerialGC -XX:TieredStopAtLevel=1 Adapter %s";

@@ -1,6 +1,7 @@
 //! Puts noraft behind the pipe of `conform search`. Its words are `snapshots`, `members`, `clock`,
 //! `crashes`, `reorder`, `slow` (actions wait, and so merge), `small` (one entry in a message),
-//! `filter` (drops disruptive requests for votes), and `all`. The library leaves reads to its user.
+//! `retire` (a leader may remove itself), `filter` (drops disruptive requests for votes), and
+//! `all`. With `may-stall`, no stall is sought. The library leaves reads to its user.
 
 use std::collections::BTreeSet;
 
@@ -132,6 +133,7 @@ impl Broker {
         let mut config = self.node.config().clone();
         match (action["name"].as_str().unwrap(), config.voters.contains(&peer)) {
             ("add", false) => config = config.to_joint_consensus(&[peer], &[]),
+            ("remove", _) if peer == self.node.id() && !on("retire") => return,
             ("remove", true) => config = config.to_joint_consensus(&[], &[peer]),
             ("add-learner", false) if config.non_voters.insert(peer) => {}
             _ => return,
@@ -199,6 +201,9 @@ fn main() {
     }
     for change in ["add", "add-learner", "remove"].into_iter().filter(|_| on("members")) {
         greeting["actions"][change] = json!({"max": 2, "peer": true});
+    }
+    if pipe::has("may-stall") {
+        greeting["accept"] = json!(["acknowledges-again", "outlives-a-minority", "catches-up"]);
     }
     pipe::serve::<Broker>(greeting);
 }

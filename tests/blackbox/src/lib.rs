@@ -14,7 +14,7 @@
 //! | `exhaust.rs`, `walks.rs` | search one size, breadth first or at random |
 //! | `script.rs` | follows, shortens and records a path |
 //! | `judge.rs`, `recovery.rs` | say whether a state is wrong, or stalled |
-//! | `world.rs` | takes the steps of a cluster |
+//! | `world.rs` | takes the steps of a cluster, and keeps its time |
 //! | `history.rs`, `reach.rs` | remember what was committed, and count what has happened |
 //! | `oracle.rs` | keeps the answers |
 //! | `exec.rs`, `replica.rs` | put a question to a program, or to a Rust type |

@@ -8,6 +8,7 @@
 //! | `replicas.rs` | opens and deletes logs to match the metadata |
 //! | `strays.rs` | sets aside the logs of unknown topics |
 //! | `damage.rs` | keeps damaged logs closed until they are repaired |
+//! | `scrub.rs` | reads a log for damage before a reassignment relies on it |
 //! | `offline.rs` | checks that a leader is alive before a log is dropped |
 //! | `chores.rs` | runs the cleaner, checkpoints and the flushes after rolls in the background |
 //! | `tombstones.rs` | asks the other replicas before a tombstone is removed |
@@ -18,6 +19,7 @@ mod damage;
 mod offline;
 mod producers;
 mod replicas;
+mod scrub;
 mod strays;
 mod tombstones;
 
@@ -149,6 +151,7 @@ pub struct Worker {
     /// Whether a task is asking the other replicas how far they have compacted.
     is_inquiring: bool,
     search: producers::Search,
+    scrubs: scrub::Scrubs,
 
     /// The logs whose closed segments need a flush.
     unclosed: BTreeSet<PartitionId>,
@@ -213,6 +216,7 @@ impl Worker {
             replaced: BTreeSet::new(),
             is_inquiring: false,
             search: producers::Search::default(),
+            scrubs: scrub::Scrubs::default(),
             offline: offline::Offline::default(),
             uncreated: BTreeSet::new(),
             creations_left: replicas::CREATIONS,
@@ -235,7 +239,8 @@ impl Worker {
             // Work that the last round has left over does not wait for a message or a timer. A
             // deadline of 0 has always passed.
             let can_create_logs = !self.uncreated.is_empty() && self.has_room_for_log();
-            let has_leftovers = can_create_logs || !self.slow_answers.is_empty();
+            let has_leftovers =
+                can_create_logs || !self.slow_answers.is_empty() || self.scrubs.has_work();
             let due_ms = if has_leftovers { 0 } else { self.shard.due_ms() };
             let due = Duration::from_millis(due_ms as u64);
             let first = shared.host.until(due, inbox.recv()).await.flatten();
@@ -284,10 +289,11 @@ impl Worker {
             round.wall_ms = self.common.shared.wall_ms();
         }
 
-        // Do the work that is due: queued fetch responses, the creation of logs, and the timers.
-        // Then make any log start durable that they have advanced.
+        // Do the work that is due: queued fetch responses, the creation of logs, a scrub, and the
+        // timers. Then make any log start durable that they have advanced.
         self.handle_slow_answers(round).await?;
         self.create_more(round).await?;
+        self.scrub();
         self.shard.run_timers(&self.metadata, round);
         self.store_starts()?;
 
@@ -370,10 +376,7 @@ impl Worker {
             Mail::ProducersQuery(id, query, reply) => {
                 drop(reply.send(self.shard.get(id).and_then(|hosted| hosted.producers_for(query))));
             }
-            Mail::Report(reply) => {
-                let reports = self.shard.all().map(|hosted| hosted.report()).collect();
-                drop(reply.send(reports));
-            }
+            Mail::Report(reply) => drop(reply.send(self.reports())),
             // The broker was unfenced after its resignation, and must resign again.
             Mail::Stop { has_resigned: true, reply } if self.is_active() => drop(reply.send(None)),
             Mail::Stop { reply, .. } => {
@@ -531,6 +534,7 @@ impl Worker {
         // tell the controller what it must know, and record each log's LEO for the next startup.
         self.note_rolls(&touched);
         self.check_damage(&touched);
+        self.plan_scrubs(&touched);
         self.send_checks(&touched);
         self.ask_for_producers(&touched, round.now_ms)?;
         self.note_acknowledged(&touched)?;

@@ -172,6 +172,25 @@ fn damage_that_only_a_consumer_meets_is_repaired() {
     assert_eq!(consume(&brokers, 4), VALUES);
 }
 
+/// Nobody has read the follower's copy, and the reassignment would make it the only one.
+#[test]
+fn a_reassignment_keeps_the_last_good_copy_until_the_damage_is_repaired() {
+    for position in [VALUE, 3 * BATCH + VALUE, BATCH + OFFSET, 2 * BATCH + EPOCH, LENGTH] {
+        let folder = tempdir().unwrap();
+        let dir = folder.path();
+        let (_cluster, brokers, [leader, follower, _]) = cluster_with_values(dir);
+        let path = segment(dir, &partition_dir(follower));
+        let sound = fs::read(&path).unwrap();
+        flip(&path, position);
+
+        let (via, id) = (&brokers[leader], follower + 1);
+        run(via, &format!("topic reassign orders --partition 0 --replicas {id}"));
+        await_partition(via, &json!({"replicas": [id], "leader": id}));
+        assert_eq!(fs::read(&path).unwrap(), sound);
+        assert_eq!(consume(&brokers, 4), VALUES);
+    }
+}
+
 #[test]
 fn a_broker_does_not_start_without_a_folder_that_another_names() {
     let folder = tempdir().unwrap();

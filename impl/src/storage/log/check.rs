@@ -61,6 +61,23 @@ impl<D: Disk> Log<D> {
         self.check(from..extent.next.max(next))
     }
 
+    /// Checks the first batches of these offsets, up to about `max_bytes`. Returns the offsets that
+    /// are still in the log, and remain to be checked.
+    pub(crate) fn check_front_of(
+        &self,
+        offsets: Range<Offset>,
+        max_bytes: u64,
+    ) -> Result<Range<Offset>, LogError> {
+        let (from, end) = (offsets.start.max(self.start), offsets.end.min(self.leo));
+        if from >= end {
+            return Ok(end..end);
+        }
+
+        let extent = self.extent(from, end, max_bytes, true)?;
+        self.check_extent(from, &extent)?;
+        Ok(extent.next.max(Offset(from.0 + 1))..end)
+    }
+
     /// Checks the checksums, offsets and epochs of the batches in and around these offsets.
     pub(crate) fn check(&self, offsets: Range<Offset>) -> Result<(), LogError> {
         // Continue to the second batch past the range. For example, the range is 0..10, and a

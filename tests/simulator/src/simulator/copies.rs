@@ -527,7 +527,7 @@ impl Copies {
 
 impl Partition {
     /// Takes a new assignment. A replica that is dropped may have had the last good copy of a batch
-    /// that is damaged on the others, and no broker can know that before it reads the batch.
+    /// that was damaged on the others after they had read their logs.
     fn assign(
         &mut self,
         index: u64,

@@ -54,7 +54,7 @@ use klog_trace::{
 };
 
 use broker::{Broker, BrokerCache, BrokerInput, Process};
-pub use chores::{Recovery, recover};
+pub use chores::{Durable, Recovery, recover};
 use clients::Clients;
 pub use clients::PollResult;
 use environment::{Alive, Budget, Time};

@@ -28,8 +28,8 @@ use klog_trace::action::Node as Id;
 use klog_trace::bounds::{Bounds, Flush};
 use klog_trace::{Action, Message, Step, Trace};
 
-use crate::adapter::{AdapterError, Cluster, IdleSource, with_old_batches};
-use oracle::Oracle;
+use crate::adapter::{AdapterError, Cluster, Durable, IdleSource, with_old_batches};
+use oracle::{Allowed, Oracle};
 use recoveries::Recoveries;
 
 /// The numbers of crash points and recoveries that were tested. A disk that was tested before, in
@@ -42,6 +42,8 @@ pub struct CrashPointCounts {
     pub recoveries: u64,
     /// Recoveries that follow a second crash during recovery.
     pub nested: u64,
+    /// How often a power loss was excused for taking the producer state of deleted records.
+    pub excused: u64,
 }
 
 /// A recovery with a result that the model does not allow.
@@ -154,7 +156,7 @@ impl Run<'_> {
         // The first start creates the log, and is interrupted like any other.
         let system = self.system;
         let mut before = system.initial();
-        let oracle = Oracle::new(system, [&before, &before], 1, 0);
+        let oracle = Oracle::new(system, [&before, &before], 1, Durable::default());
         self.check_moments(&[MemDisk::new()], &oracle, (0, 1), "")?;
 
         self.cluster.record(self.unrolled.is_some());
@@ -194,13 +196,13 @@ impl Run<'_> {
                 self.cluster.continue_chores(broker, rolls).map_err(failed_replay)?;
                 moments.extend(self.cluster.take_moments(broker));
             }
-            let flushed = start.flushed(broker);
-            let mut oracle = Oracle::new(self.system, states, broker, flushed.unwrap_or(0));
+            let durable = start.durable(broker);
+            let mut oracle = Oracle::new(self.system, states, broker, durable.unwrap_or_default());
             self.check_moments(&moments, &oracle, (step.step, broker), "")?;
 
             oracle.allow_checkpoints();
             let checkpoints = [(false, " after a checkpoint"), (true, " during a checkpoint")];
-            for (is_late, chores) in checkpoints.into_iter().filter(|_| is_up && flushed.is_some())
+            for (is_late, chores) in checkpoints.into_iter().filter(|_| is_up && durable.is_some())
             {
                 let mut cluster = start.clone();
                 cluster.begin_checkpoint(broker, is_late).map_err(failed_replay)?;
@@ -237,9 +239,13 @@ impl Run<'_> {
             let endings = self.recoveries.after_crash_at(moment);
             for (ending, &end) in endings.iter().filter(|(ending, _)| checked.insert(**ending)) {
                 let found = self.recoveries.outcomes[ending.outcome].as_ref().map_err(Clone::clone);
-                let Err(what) = found.and_then(|found| oracle.check(found, ending.lost_power))
-                else {
-                    continue;
+                let what = match found.and_then(|found| oracle.check(found, ending.lost_power)) {
+                    Ok(Allowed::AsInTheModel) => continue,
+                    Ok(Allowed::WithoutDeletedBatches) => {
+                        self.recoveries.counts.excused += 1;
+                        continue;
+                    }
+                    Err(what) => what,
                 };
                 let rolls = if self.unrolled.is_some() { " with rolls" } else { "" };
                 return Err(CrashPointError::Wrong(Box::new(BadRecovery {

@@ -44,9 +44,10 @@ impl Cluster<MemDisk> {
         }
     }
 
-    /// The broker's flushed offset; `None` if it is down.
-    pub fn flushed(&self, id: Id) -> Option<u64> {
-        Some(self.running(id).ok()?.log().flushed().0)
+    /// What a power loss must leave of the broker's log; `None` if it is down.
+    pub fn durable(&self, id: Id) -> Option<Durable> {
+        let log = self.running(id).ok()?.log();
+        Some(Durable { flushed: log.flushed().0, swept: log.swept().0 })
     }
 
     /// Rolls the log if `rolls` says so, and takes one phase of its background flush.
@@ -78,6 +79,15 @@ impl Cluster<MemDisk> {
         running.finish_closings()?;
         self.checkpoint(id)
     }
+}
+
+/// How far a running broker has made its log durable.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Durable {
+    /// The records below this offset are flushed.
+    pub flushed: u64,
+    /// The deleted records below this offset have a flushed producer snapshot.
+    pub swept: u64,
 }
 
 /// What a new process finds on a disk.

@@ -5,7 +5,7 @@ use klog_search::system::state::{State, StateExt as _};
 use klog_trace::action::Node as Id;
 use klog_trace::{Action, BrokerView, ProcessState, Record};
 
-use crate::adapter::Recovery;
+use crate::adapter::{Durable, Recovery};
 
 /// What a recovery may yield for one broker and step.
 pub(super) struct Oracle<'a> {
@@ -16,8 +16,17 @@ pub(super) struct Oracle<'a> {
     states: Vec<BrokerView>,
     /// The high watermarks that the checkpoint may have, beside that of each state.
     checkpoints: Vec<u8>,
-    /// The real log's flushed offset before the step, or 0 if the broker was down.
-    flushed: u64,
+    /// The real log before the step. Nothing counts as durable if the broker was down.
+    durable: Durable,
+}
+
+/// Why a recovery is allowed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Allowed {
+    AsInTheModel,
+    /// It differs from the model only in the producer state of deleted records. A power loss took
+    /// those before either they or their snapshot were flushed, and the broker knows it (rule G4).
+    WithoutDeletedBatches,
 }
 
 impl<'a> Oracle<'a> {
@@ -27,7 +36,7 @@ impl<'a> Oracle<'a> {
         system: &System,
         [before, after]: [&'a State<'_>; 2],
         broker: Id,
-        flushed: u64,
+        durable: Durable,
     ) -> Self {
         let mut states = crash_states(system, before, broker);
         states.extend(crash_states(system, after, broker));
@@ -43,7 +52,7 @@ impl<'a> Oracle<'a> {
             checkpoints.push(after.log_start);
             states.extend(interrupted_appends(before, after));
         }
-        Self { before, after, states, checkpoints, flushed }
+        Self { before, after, states, checkpoints, durable }
     }
 
     /// Also allows for a checkpoint just before the step, and for one just after it.
@@ -53,20 +62,25 @@ impl<'a> Oracle<'a> {
     }
 
     /// Says what is wrong with a recovery, if anything.
-    pub fn check(&self, recovery: &Recovery, lost_power: bool) -> Result<(), String> {
+    pub fn check(&self, recovery: &Recovery, lost_power: bool) -> Result<Allowed, String> {
         let Recovery { view, clean, reports_loss, misses_batches } = recovery;
 
-        // A power loss can take deleted batches before a snapshot of them is flushed. The broker
-        // must then know that it lacks them (rule G4).
-        let may_forget = lost_power && *misses_batches && self.flushed < view.log_start.into();
-        if !self.states.iter().any(|state| self.matches(state, view, may_forget)) {
+        let Durable { flushed, swept } = self.durable;
+        let may_forget =
+            lost_power && *misses_batches && flushed.max(swept) < view.log_start.into();
+        let is_in_model = |forgets| self.states.iter().any(|it| self.matches(it, view, forgets));
+        let allowed = if is_in_model(false) {
+            Allowed::AsInTheModel
+        } else if may_forget && is_in_model(true) {
+            Allowed::WithoutDeletedBatches
+        } else {
             return Err(format!("no crash in the model leaves {view:?}"));
-        }
+        };
 
         let log = &view.log;
         let pairs = self.before.log.iter().zip(&self.after.log);
         let unchanged = pairs.take_while(|(old, new)| old == new).count();
-        let required = if lost_power { unchanged.min(self.flushed as usize) } else { unchanged };
+        let required = if lost_power { unchanged.min(flushed as usize) } else { unchanged };
         if log.len() < required {
             return Err(format!("{} records survive, but at least {required} must", log.len()));
         }
@@ -78,7 +92,7 @@ impl<'a> Oracle<'a> {
         if *reports_loss && !lost_power && is_powered(self.before) && is_powered(self.after) {
             return Err("the broker reports a loss, but only its process has crashed".to_owned());
         }
-        Ok(())
+        Ok(allowed)
     }
 
     fn matches(&self, state: &BrokerView, found: &BrokerView, may_forget: bool) -> bool {

@@ -70,6 +70,11 @@ impl<D: Disk> Log<D> {
             || self.disk.directory().is_none_or(|directory| directory.room() == Room::Enough)
     }
 
+    /// The offset up to which deleted records are removed, and have a durable producer snapshot.
+    pub fn swept(&self) -> Offset {
+        self.swept
+    }
+
     /// Makes another sweep due, because there is now a producer snapshot to write.
     pub(crate) fn sweep_again(&mut self) {
         self.swept = Offset(0);

@@ -5,6 +5,7 @@ mod differences;
 mod disk;
 mod graph;
 mod interner;
+mod kip320;
 mod naive;
 mod planted;
 mod samples;

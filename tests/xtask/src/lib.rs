@@ -29,7 +29,6 @@ mod changes;
 pub mod cross_check;
 pub mod rule_mutants;
 pub mod thresholds;
-pub mod twin;
 
 // Measurements.
 pub mod bench;

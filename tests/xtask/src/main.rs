@@ -10,7 +10,7 @@ use klog_check::cli::ticker::during;
 use klog_harness::cli::shared::{complain, exit_after_output, print_text};
 use xtask::{
     any_failures, bench, core_set, corrupt, cover, crash_points, cross_check, kafka_traces, record,
-    results, rule_mutants, spill_cost, thresholds, twin, walks,
+    results, rule_mutants, spill_cost, thresholds, walks,
 };
 
 #[global_allocator]
@@ -56,11 +56,9 @@ enum Task {
         /// The faults [default: all].
         faults: Vec<String>,
     },
-    /// Search a port of one of Kafka's public TLA+ modules, for comparison with TLC.
-    Twin(twin::command::Args),
 
-    /// Time the search engine beside other model checkers.
-    Bench(bench::command::Args),
+    /// Time the search engine beside stateright's checker.
+    Bench,
     /// Measure random walks.
     Walks {
         /// `faults [SEED]`, `mutants` or `speed`.
@@ -95,9 +93,11 @@ fn main() -> ExitCode {
         Task::AnyFailures { names } => any_failures::run(&names),
         Task::Thresholds(args) => thresholds::run(&args),
         Task::CrossCheck { faults } => cross_check::run(&faults),
-        Task::Twin(args) => print(twin::command::run(&args)),
 
-        Task::Bench(args) => print(bench::command::run(&args)),
+        Task::Bench => {
+            bench::run();
+            exit::OK
+        }
         Task::Walks { what } => walks::run(&what),
         Task::SpillCost(args) => {
             spill_cost::run(&args);

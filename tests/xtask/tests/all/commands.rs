@@ -38,13 +38,6 @@ fn corrupt_needs_a_trace_that_replays_before_it_is_altered() {
 }
 
 #[test]
-fn twin_exhausts_a_small_module_and_finds_a_violation() {
-    expect("twin --module kip320 --replicas 2", exit::OK, "exhausted: 5973 states");
-    let line = "twin --module hw --replicas 2 --property strong-isr";
-    expect(line, exit::VIOLATION, "strong-isr is violated in");
-}
-
-#[test]
 fn rule_mutants_kills_those_of_one_rule() {
     expect("rule-mutants --rule raised", exit::OK, "11 killed");
 }
@@ -54,14 +47,6 @@ fn any_failures_says_how_many_failures_each_fault_takes() {
     let total = "1 of 1 known faults are caught: 1 by any one failure, and 0 more by any two.";
     expect("any-failures acknowledge-on-append", exit::OK, total);
     expect("any-failures no-such-fault", exit::BAD_INPUT, "no-such-fault");
-}
-
-#[test]
-fn bench_measures_a_search() {
-    let ran = run("xtask", &["bench", "--case", "partition/1"]);
-    let measured: Value = serde_json::from_str(&ran.out).expect(&ran.err);
-    assert!(measured["unique"].as_u64() > Some(1_000), "{measured}");
-    assert!(measured["seconds"].as_f64() > Some(0.0), "{measured}");
 }
 
 #[test]

@@ -55,9 +55,11 @@ fn a_crash_during_a_recovery_keeps_the_producer_state_of_deleted_records() {
 #[ignore = "slow"]
 fn every_crash_point_of_every_trace_recovers_to_what_the_model_knows() {
     let mut all = CrashPoints::default();
-    for named in committed().iter().filter(|named| is_conform(&named.trace)) {
+    let traces: Vec<_> = committed().into_iter().filter(|named| is_conform(&named.trace)).collect();
+    for named in &traces {
         all.check(&named.trace).unwrap_or_else(|ended| panic!("{}: {ended}", named.name));
     }
     let all = all.counts();
+    println!("{} traces: {all:?}", traces.len());
     assert!(all.moments > 5_000 && all.recoveries > 20_000 && all.nested > 10_000, "{all:?}");
 }

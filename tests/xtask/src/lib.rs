@@ -16,21 +16,15 @@ pub mod record;
 pub mod results;
 
 // Checks of the real code, and of those checks.
-pub mod corrupt;
-pub mod cover;
-pub mod crash_points;
 pub mod graph;
 #[cfg(feature = "mutants")]
 pub mod mutants;
 
 // Checks of the model and its search.
-pub mod any_failures;
-mod changes;
 pub mod cross_check;
 pub mod rule_mutants;
 pub mod thresholds;
 
 // Measurements.
 pub mod bench;
-pub mod spill_cost;
 pub mod walks;

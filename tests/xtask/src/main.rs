@@ -9,8 +9,7 @@ use klog_check::cli::handle_signals;
 use klog_check::cli::ticker::during;
 use klog_harness::cli::shared::{complain, exit_after_output, print_text};
 use xtask::{
-    any_failures, bench, core_set, corrupt, cover, crash_points, cross_check, kafka_traces, record,
-    results, rule_mutants, spill_cost, thresholds, walks,
+    bench, core_set, cross_check, kafka_traces, record, results, rule_mutants, thresholds, walks,
 };
 
 #[global_allocator]
@@ -29,12 +28,6 @@ enum Task {
     /// Measure and update the figures in docs/results.md.
     Results(results::Args),
 
-    /// Cover every transition of a scenario in the fewest steps, and replay those traces.
-    Cover(cover::command::Args),
-    /// Crash brokers at every write and flush of the traces, and check each recovery.
-    CrashPoints(crash_points::Args),
-    /// Alter every field of the traces in turn, and check that the change is detected.
-    Corrupt(corrupt::command::Args),
     /// Switch on each mutant of the real code, and report which checks kill it.
     #[cfg(feature = "mutants")]
     Mutants(xtask::mutants::command::Args),
@@ -44,11 +37,6 @@ enum Task {
 
     /// Mutate each rule of the model, and report which check kills each mutant.
     RuleMutants(rule_mutants::command::Args),
-    /// Count the faults and mutants that a search of any few failures catches.
-    AnyFailures {
-        /// `faults`, `mutants`, or names of either [default: all, which takes hours].
-        names: Vec<String>,
-    },
     /// Look for false passes among changes that act only above a threshold.
     Thresholds(thresholds::Args),
     /// Compare the verdicts of stateright's checker with ours, fault by fault.
@@ -59,13 +47,11 @@ enum Task {
 
     /// Time the search engine beside stateright's checker.
     Bench,
-    /// Measure random walks.
+    /// Check that random walks catch the known faults, and time them.
     Walks {
-        /// `faults [SEED]`, `mutants` or `speed`.
-        what: Vec<String>,
+        #[arg(default_value_t = 0)]
+        seed: u64,
     },
-    /// Measure the cost of spilling a search to disk.
-    SpillCost(spill_cost::Args),
 }
 
 fn main() -> ExitCode {
@@ -77,9 +63,6 @@ fn main() -> ExitCode {
         Task::KafkaTraces(args) => kafka_traces::command::run(&args),
         Task::Results(args) => results::run(&args),
 
-        Task::Cover(args) => during("xtask", || cover::command::run(&args)),
-        Task::CrashPoints(args) => during("xtask", || crash_points::run(&args)),
-        Task::Corrupt(args) => during("xtask", || corrupt::command::run(&args)),
         #[cfg(feature = "mutants")]
         Task::Mutants(args) => during("xtask", || xtask::mutants::command::run(&args)),
         #[cfg(feature = "mutants")]
@@ -90,7 +73,6 @@ fn main() -> ExitCode {
             handle_signals(&interrupted);
             print(rule_mutants::command::run(&args, &interrupted))
         }
-        Task::AnyFailures { names } => any_failures::run(&names),
         Task::Thresholds(args) => thresholds::run(&args),
         Task::CrossCheck { faults } => cross_check::run(&faults),
 
@@ -98,11 +80,7 @@ fn main() -> ExitCode {
             bench::run();
             exit::OK
         }
-        Task::Walks { what } => walks::run(&what),
-        Task::SpillCost(args) => {
-            spill_cost::run(&args);
-            exit::OK
-        }
+        Task::Walks { seed } => walks::run(seed),
     })
 }
 

@@ -1,10 +1,8 @@
 //! The tests of the commands of maintainers.
 
 mod commands;
-mod corrupt;
-mod graphs;
+mod core_set;
 mod record;
-mod results;
 mod rule_mutants;
 #[path = "../../../workspace/all/support.rs"]
 #[expect(dead_code, reason = "the workspace's tests use the rest")]

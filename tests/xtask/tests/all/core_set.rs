@@ -1,14 +1,12 @@
-//! `cargo xtask cover` and `cargo xtask core`.
+//! `cargo xtask core`.
 
 use std::collections::BTreeSet;
 use std::fs;
 
 use klog_conform::class::Class;
-use klog_harness::files;
 use klog_model::Protocol;
 use klog_search::scenario;
 use klog_search::system::System;
-use serde_json::Value;
 use tempfile::{TempDir, tempdir};
 use xtask::core_set::{NAME, classes_of};
 use xtask::graph::Graph;
@@ -17,33 +15,6 @@ use crate::support::{committed, exit, run};
 
 /// Scenarios that are quick to search. They cover leader changes, lag, sessions, deletion and time.
 const SMALL: [&str; 6] = ["fast-failover", "lag", "fenced", "timeout", "round-behind", "deletion"];
-
-#[test]
-fn every_edge_is_covered_in_the_least_number_of_steps() {
-    let ran = run("xtask", &["cover", "--scenario", "round-behind", "--format", "json"]);
-    assert_eq!(ran.code, Some(exit::OK), "{}", ran.err);
-    let document: Value = serde_json::from_str(&ran.out).expect("one document");
-    let run = &document["runs"][0];
-    let count = |field: &str| run[field].as_u64().expect("a number");
-    assert_eq!(count("covered"), count("edges"), "{run}");
-    assert_eq!((count("executions"), count("differences")), (count("steps"), 0), "{run}");
-    assert!(count("edges") > 1_000 && count("least_steps") >= count("edges"), "{run}");
-    // The cover takes at most 5 % more steps than the lower bound.
-    assert!(count("steps") * 100 <= count("least_steps") * 105, "{run}");
-}
-
-#[test]
-#[ignore = "slow"]
-fn what_is_recorded_replays() {
-    let folder = TempDir::new().expect("a folder");
-    let to = folder.path().to_str().expect("a name");
-    let ran = run("xtask", &["cover", "--scenario", "round-behind", "--record", to]);
-    assert_eq!(ran.code, Some(exit::OK), "{}", ran.err);
-    for path in files::find(&[folder.path().join("round-behind")]).expect("some traces") {
-        let trace = files::read(&path).expect("a trace");
-        assert!(klog_conform::replay(&trace).is_ok(), "{}", path.display());
-    }
-}
 
 /// `cargo xtask core --check` runs the same check on the whole suite, which takes minutes.
 #[test]

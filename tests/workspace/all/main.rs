@@ -29,7 +29,6 @@ mod endings;
 mod explorer;
 mod extending;
 mod failures;
-mod figures;
 mod first_screen;
 mod formats;
 mod free_play;

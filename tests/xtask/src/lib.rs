@@ -10,10 +10,8 @@ extern crate klog_mutated as klog_core;
 
 // Generated files.
 pub mod core_set;
-pub mod figures;
 pub mod kafka_traces;
 pub mod record;
-pub mod results;
 
 // Checks of the real code, and of those checks.
 pub mod graph;

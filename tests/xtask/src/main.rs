@@ -8,9 +8,7 @@ use klog_check::cli::exit::{self, CommandResult};
 use klog_check::cli::handle_signals;
 use klog_check::cli::ticker::during;
 use klog_harness::cli::shared::{complain, exit_after_output, print_text};
-use xtask::{
-    bench, core_set, cross_check, kafka_traces, record, results, rule_mutants, thresholds, walks,
-};
+use xtask::{bench, core_set, cross_check, kafka_traces, record, rule_mutants, thresholds, walks};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -25,8 +23,6 @@ enum Task {
     Core(core_set::command::Args),
     /// Write traces/kafka and traces/kafka-core.
     KafkaTraces(kafka_traces::command::Args),
-    /// Measure and update the figures in docs/results.md.
-    Results(results::Args),
 
     /// Switch on each mutant of the real code, and report which checks kill it.
     #[cfg(feature = "mutants")]
@@ -61,7 +57,6 @@ fn main() -> ExitCode {
         Task::Record(args) => print(record::command::run(&args)),
         Task::Core(args) => during("xtask", || core_set::command::run(&args)),
         Task::KafkaTraces(args) => kafka_traces::command::run(&args),
-        Task::Results(args) => results::run(&args),
 
         #[cfg(feature = "mutants")]
         Task::Mutants(args) => during("xtask", || xtask::mutants::command::run(&args)),

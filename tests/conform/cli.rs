@@ -1,13 +1,10 @@
 //! The command line: its commands, and their dispatch.
 
 mod accept;
-mod chaos;
 mod drill;
 pub mod edges;
 mod explore;
 mod help;
-#[cfg(feature = "mutants")]
-mod hunt;
 pub mod kafka;
 mod replay;
 mod results;
@@ -64,12 +61,9 @@ enum Command {
     /// Validate process logs against the model.
     #[command(after_help = help::ACCEPT)]
     Accept(accept::Args),
-    /// Run real brokers under kills, pauses, cut links and bad disks, and check each run.
-    #[command(after_help = help::CHAOS)]
-    Chaos(chaos::Args),
-    /// Run one broker process for `conform chaos`.
+    /// Serve as one of klog's brokers for `conform drill`.
     #[command(hide = true)]
-    ChaosBroker(chaos::BrokerArgs),
+    Broker(klog::server::command::Serve),
     /// Test Apache Kafka: reproduce data loss on its brokers, replay traces on its classes.
     #[command(after_help = help::KAFKA)]
     Kafka(kafka::Args),
@@ -104,7 +98,7 @@ pub fn main() -> ExitCode {
 fn run(args: &Args) -> u8 {
     match args.command {
         // These serve until they are ended.
-        Command::Explore(_) | Command::ChaosBroker(_) | Command::Driver(_) => dispatch(args),
+        Command::Explore(_) | Command::Broker(_) | Command::Driver(_) => dispatch(args),
         _ => ticker::during("conform", || dispatch(args)),
     }
 }
@@ -116,15 +110,10 @@ fn dispatch(args: &Args) -> u8 {
         Command::Drill(args) => drill::run(args),
         Command::Driver(args) => drill::serve(args),
         Command::Edges(args) => edges::run(args),
-        #[cfg(feature = "mutants")]
-        Command::Simulate(args) if hunt::is_asked(args) => hunt::in_simulation(args),
-        #[cfg(feature = "mutants")]
-        Command::Chaos(args) if hunt::is_asked(&args.runs) => hunt::among_processes(args),
         Command::Simulate(args) => simulate::run(args),
         Command::Explore(args) => explore::run(args),
         Command::Accept(args) => accept::run(args),
-        Command::Chaos(args) => chaos::run(args),
-        Command::ChaosBroker(args) => chaos::run_broker(args),
+        Command::Broker(args) => crate::drivers::klog::serve(args),
         Command::Kafka(args) => kafka::run(args),
     }
 }

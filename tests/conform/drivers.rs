@@ -5,6 +5,7 @@
 //! | `cluster.rs` | serves the driver protocol for any system that speaks Kafka's |
 //! | `klog.rs`, `kafka.rs` | how those two systems are configured and started |
 //! | `wire.rs`, `zookeeper.rs` | the few requests that a drill needs, for releases since 0.10.2 |
+//! | `process.rs` | a node's process, and why it has ended |
 //! | `links.rs` | cuts and heals links |
 //! | `java.rs` | finds a JDK, and fetches jars with Maven |
 //! | `fluss.rs` | unpacks the driver in tests/drivers/fluss |
@@ -15,5 +16,6 @@ mod java;
 pub mod kafka;
 pub mod klog;
 mod links;
+mod process;
 mod wire;
 mod zookeeper;

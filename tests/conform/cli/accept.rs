@@ -12,8 +12,8 @@ use klog_check::cli::ticker;
 use klog_model::Protocol;
 use klog_search::memory;
 use klog_search::system::System;
-use klog_sim::chaos::PROCESS_LOGS;
 use klog_sim::judge::{self, Allowed, JudgeError};
+use klog_sim::report::PROCESS_LOGS;
 use klog_trace::usage::{plain_text, print_error};
 use serde::Serialize;
 
@@ -131,7 +131,7 @@ fn find_runs(paths: &[PathBuf]) -> Result<Vec<Vec<PathBuf>>, String> {
 
 /// The subfolders and logs in a folder, sorted. Fails if there are none.
 fn entries(folder: &Path) -> Result<Vec<PathBuf>, String> {
-    // The folder of a simulated or a chaos run also has its schedule.
+    // The folder of a simulated run also has its schedule.
     let process_logs = folder.join(PROCESS_LOGS);
     let folder = if process_logs.is_dir() { &process_logs } else { folder };
 

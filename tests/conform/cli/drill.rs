@@ -24,7 +24,6 @@ use klog_drill::line::Line;
 use klog_drill::timing::PACE_MS;
 use klog_model::Protocol;
 use klog_model::rules::Knowledge;
-use klog_sim::chaos::Launcher;
 
 use super::shared::{Format, INTERNAL, complain, exit_after_output, print_text};
 use crate::drill::attempt::Script;
@@ -111,10 +110,6 @@ pub struct BuiltIn {
     /// The release of Kafka, from 0.10.2 to 4.4 [default: 4.4].
     #[arg(long, value_name = "VERSION", value_parser = Release::parse)]
     release: Option<Release>,
-    /// Plant this fault in klog (`check list faults`); repeatable.
-    #[cfg_attr(feature = "mutants", arg(long, value_name = "NAME"))]
-    #[cfg_attr(not(feature = "mutants"), arg(skip))]
-    mutant: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -125,19 +120,14 @@ enum System {
 }
 
 impl BuiltIn {
-    fn mutant_flags(&self) -> Vec<String> {
-        self.mutant.iter().flat_map(|name| ["--mutant".to_owned(), name.clone()]).collect()
-    }
-
     fn release(&self) -> Release {
         self.release.clone().unwrap_or_else(Release::latest)
     }
 
     /// The name of the system's model.
-    /// For klog, that is `klog` with the planted faults, as in `klog+truncate-to-hw`.
     fn protocol(&self) -> Option<String> {
         Some(match self.system? {
-            System::Klog => [&["klog".to_owned()], &self.mutant[..]].concat().join("+"),
+            System::Klog => "klog".to_owned(),
             System::Kafka => format!("kafka-{}", self.release().number()),
             System::Fluss => "fluss-0.9".to_owned(),
         })
@@ -148,20 +138,13 @@ impl BuiltIn {
         if self.release.is_some() && system != System::Kafka {
             return Err("--release is for --system kafka; leave it out".into());
         }
-        if !self.mutant.is_empty() && system != System::Klog {
-            return Err("--mutant is for --system klog; leave it out".into());
-        }
         let flags = match system {
             System::Fluss => return Ok(vec!["sh".into(), fluss::prepare()?.into()]),
             System::Kafka => {
                 Kafka::prepare(self.release())?;
                 vec!["kafka".to_owned(), "--release".to_owned(), self.release().number()]
             }
-            System::Klog => {
-                #[cfg(feature = "mutants")]
-                crate::mutants::switches(&super::shared::faults(&self.mutant)?)?;
-                [vec!["klog".to_owned()], self.mutant_flags()].concat()
-            }
+            System::Klog => vec!["klog".to_owned()],
         };
         let words = [this_program()?.into(), "driver".into(), "--system".into()];
         Ok(words.into_iter().chain(flags.into_iter().map(OsString::from)).collect())
@@ -175,11 +158,7 @@ fn this_program() -> Result<PathBuf, String> {
 /// Runs `conform driver`.
 pub fn serve(args: &BuiltIn) -> u8 {
     let served = || match args.system {
-        Some(System::Klog) => {
-            let arguments = [vec!["chaos-broker".to_owned()], args.mutant_flags()].concat();
-            let launcher = Launcher { program: this_program()?, arguments };
-            Ok(cluster::serve(&Klog { name: args.protocol().unwrap_or_default(), launcher }))
-        }
+        Some(System::Klog) => Ok(cluster::serve(&Klog)),
         Some(System::Kafka) => Ok(cluster::serve(&Kafka::prepare(args.release())?)),
         _ => Err("give --system klog or --system kafka".to_owned()),
     };

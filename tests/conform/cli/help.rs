@@ -13,8 +13,7 @@ Exit codes:
   3   INCOMPLETE: a drill did not run its course, or a limit ended a search
   15  VACUOUS: the check never reached its subject, such as an acknowledged record
   17  the model and the implementation differ, a search has a finding, or clients see an anomaly
-  18  a trace does not replay (a step is not enabled, or a predicted divergence is missing),
-      or a mutant has an unexpected result
+  18  a trace does not replay (a step is not enabled, or a predicted divergence is missing)
   70  internal error
 ";
 
@@ -82,12 +81,6 @@ Examples:
 pub const ACCEPT: &str = "\
 Examples:
   conform accept run  validate the logs that `conform simulate --out run` wrote
-";
-
-pub const CHAOS: &str = "\
-Examples:
-  conform chaos --runs 20        run real brokers under failures, 20 times
-  conform chaos --episode storm  run only one kind of episode
 ";
 
 pub const KAFKA: &str = "\

@@ -1,4 +1,4 @@
-//! What `conform simulate` and `conform chaos` share: their flags, verdict and summary.
+//! The flags, verdict and summary of `conform simulate`.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -8,8 +8,8 @@ use clap::value_parser;
 use klog_check::cli::ticker;
 use klog_check::parallel::{parallel_map, threads};
 use klog_check::screen::wrap;
-use klog_sim::chaos::{Counts, Finding, Kind, Report};
 use klog_sim::reach::{Reach, named};
+use klog_sim::report::{Counts, Finding, Kind, Report};
 use klog_trace::usage::print_error;
 use serde::Serialize;
 
@@ -30,18 +30,18 @@ pub struct Args {
     #[arg(long, value_name = "NAME", conflicts_with = "schedule")]
     #[arg(help_heading = "What happens in a run")]
     pub episode: Vec<String>,
-    /// The number of runs [default: 1 in the simulator; 7 real ones, which cover every episode].
+    /// The number of runs.
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..=1_000_000))]
-    #[arg(help_heading = "What happens in a run")]
-    pub runs: Option<u64>,
+    #[arg(default_value = "1", help_heading = "What happens in a run")]
+    pub runs: u64,
     /// The number of parallel runs [default: one per core].
     #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(1..=64))]
     #[arg(help_heading = "On this machine")]
     pub jobs: Option<u16>,
-    /// Create each run's folder here, where `simulate` keeps all [default: the temporary folder].
+    /// Keep each run's folder here [default: the temporary folder].
     #[arg(long, value_name = "DIR", help_heading = "On this machine")]
     pub out: Option<PathBuf>,
-    /// Also keep the folders of passing runs and of mutant runs.
+    /// Also keep the folders of passing runs.
     #[arg(long, help_heading = "On this machine")]
     pub keep: bool,
     /// How long a healed cluster may take to recover before the run fails.
@@ -49,15 +49,6 @@ pub struct Args {
     #[arg(value_parser = value_parser!(u16).range(1..))]
     #[arg(help_heading = "On this machine")]
     pub patience: u16,
-    /// Inject this fault into the brokers (see `check list faults`), and run until it is detected.
-    /// Repeat the flag to test several, each on its own. Exits with 18 if one goes undetected.
-    #[cfg(feature = "mutants")]
-    #[arg(long, value_name = "NAME")]
-    pub mutant: Vec<String>,
-    /// Test every mutant as --mutant does; some cannot be detected in a running broker.
-    #[cfg(feature = "mutants")]
-    #[arg(long, conflicts_with = "mutant")]
-    pub mutants: bool,
     /// The output format.
     #[arg(long, default_value = "human")]
     pub format: Format,
@@ -134,33 +125,24 @@ pub fn unwritable(folder: &Path, error: &io::Error) -> String {
     format!("{}: {error}; name a folder that you can write to with --out", folder.display())
 }
 
-/// Runs `count` jobs in parallel. Returns their results in order, up to the first for which
-/// `is_last` is true. No job starts after that result or after an error. `what` is the word for the
-/// jobs in the progress line.
+/// Runs `--runs` jobs in parallel, and returns their results in order. No job starts after an error.
 pub fn in_parallel<T: Send, E: Send>(
     args: &Args,
-    what: &str,
-    count: u64,
     job: impl Fn(u64) -> Result<T, E> + Sync,
-    is_last: impl Fn(&T) -> bool + Sync,
 ) -> Result<Vec<T>, E> {
-    let stops_work = |result: &Result<T, E>| result.as_ref().map_or(true, &is_last);
-    let last = AtomicUsize::new(usize::MAX);
+    let first_error = AtomicUsize::new(usize::MAX);
     let done = AtomicUsize::new(0);
 
+    let count = args.runs;
     let order: Vec<_> = (0..count as usize).collect();
-    let mut results = parallel_map(threads(args.jobs), what, &order, |nth| {
-        let result = (nth <= last.load(SeqCst)).then(|| job(nth as u64))?;
-        if stops_work(&result) {
-            last.fetch_min(nth, SeqCst);
+    let results = parallel_map(threads(args.jobs), "runs", &order, |nth| {
+        let result = (nth <= first_error.load(SeqCst)).then(|| job(nth as u64))?;
+        if result.is_err() {
+            first_error.fetch_min(nth, SeqCst);
         }
-        ticker::status(format!("{} of {count} {what} are done", done.fetch_add(1, SeqCst) + 1));
+        ticker::status(format!("{} of {count} runs are done", done.fetch_add(1, SeqCst) + 1));
         Some(result)
     });
-
-    // Later jobs may have been running when the work was stopped. Drop their results, so that the
-    // output does not depend on the timing of the threads.
-    results.truncate(last.into_inner().saturating_add(1));
     results.into_iter().collect()
 }
 

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use klog_check::cli::invocation::quoted;
 use klog_check::cli::ticker;
-use klog_sim::chaos::{Counts, Finding, Report, SCHEDULE_FILE};
+use klog_sim::report::{Counts, Finding, Report, SCHEDULE_FILE};
 use klog_sim::simulator::{self, EVERYTHING, Outcome, Plan, Survival};
 use serde::Serialize;
 use serde_json::json;
@@ -87,7 +87,7 @@ pub fn run(args: &Args) -> u8 {
         }
         Ok::<_, String>(run)
     };
-    let runs = in_parallel(args, "runs", simulation.count(1), job, |_| false);
+    let runs = in_parallel(args, job);
     let seconds = started.elapsed().as_secs_f64();
     let mut runs = match runs {
         Ok(runs) => runs,
@@ -108,11 +108,6 @@ impl<'a> Simulation<'a> {
         }
         let out = args.out.clone().unwrap_or_else(std::env::temp_dir);
         Ok(Self { args, plan, out })
-    }
-
-    /// The number of runs. Unless `--runs` says otherwise, a `--schedule` is run once.
-    pub fn count(&self, default: u64) -> u64 {
-        self.args.runs.unwrap_or(if self.plan.is_some() { 1 } else { default })
     }
 
     fn patience(&self) -> Duration {

@@ -19,11 +19,11 @@ use std::time::{Duration, Instant};
 use klog::storage::data::layout::ACKNOWLEDGED_FILE;
 use klog_drill::operation::{self, Link};
 use klog_host::os::ReservedPort;
-use klog_sim::process::{Process, escaped};
 use klog_trace::action::Node;
 use rustix::process::Signal;
 
 use super::links::Links;
+use super::process::{Process, escaped};
 use super::wire::{Client, TOPIC};
 use super::zookeeper::ZooKeeper;
 use crate::drill::protocol::{Greeting, Request, Response, VERSION};
@@ -390,7 +390,7 @@ impl<'a> Cluster<'a> {
     fn spawn(&mut self, node: Node, mut command: Command) -> io::Result<()> {
         command.current_dir(&self.layout.folder);
         let log = self.layout.data(node).with_extension("log");
-        self.processes.insert(node, Process::spawn(command, log, None)?);
+        self.processes.insert(node, Process::spawn(command, log)?);
         Ok(())
     }
 

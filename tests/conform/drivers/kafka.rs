@@ -6,11 +6,11 @@ use std::io;
 use std::path::PathBuf;
 use std::process::Command;
 
-use klog_sim::process::escaped;
 use klog_trace::action::Node;
 
 use super::cluster::{CONTROLLER, Layout, System};
 use super::java;
+use super::process::escaped;
 
 /// The release that each series stands for.
 const RELEASES: [&str; 28] = [

@@ -1,19 +1,15 @@
 //! Runs whole brokers under failures, and judges what they did.
 //!
-//! [`simulator`] runs them on a simulated clock, network and disk, and [`chaos`] as real processes.
+//! [`simulator`] runs them on a simulated clock, network and disk.
 //! [`judge`] checks that the model allows every step in their logs.
 
 // Replaces the implementation with a copy whose mutants can be switched on at run time.
 #[cfg(feature = "mutants")]
 extern crate klog_mutated as klog;
 
-pub mod chaos;
 pub mod judge;
 #[expect(missing_docs, reason = "the names say it")]
-pub mod process;
-#[expect(missing_docs, reason = "the names say it")]
-pub mod proxy;
-#[expect(missing_docs, reason = "the names say it")]
 pub mod reach;
+pub mod report;
 pub mod rng;
 pub mod simulator;

@@ -6,12 +6,10 @@
 use std::fs;
 use std::path::Path;
 
-use klog_sim::chaos::{Schedule, Step};
 use klog_trace::Trace;
 use serde_json::{Value, json};
 use tempfile::{TempDir, tempdir};
 
-use crate::chaos::{self, chaos};
 use crate::drills::{drill, toy};
 use crate::simulator::plan;
 use crate::support::{CommandResult, exit, read, root, run, run_in, unwrapped};
@@ -274,44 +272,6 @@ fn accept_takes_what_simulate_has_kept() {
     let folder = tempdir().unwrap();
     expect(&conform(&folder, "simulate --seed 7 --out run"), exit::OK, "seed 7: passed; kept in");
     expect(&conform(&folder, "accept run"), exit::OK, "1 accepted");
-}
-
-// ---- Chaos ----
-
-/// A power loss on all brokers exceeds what the protocol promises to survive, so even correct
-/// brokers lose records. Some batches remain, because empty logs would wait for an operator.
-#[test]
-#[ignore = "slow"]
-fn chaos_notices_a_power_loss_of_all_brokers() {
-    let mut steps = vec![Step::Begin { episode: "blackout".into() }, Step::Wait { ms: 3000 }];
-    steps.extend((1..=3).map(|broker| Step::PowerLoss { broker, batches: 5 }));
-    let out = chaos::folder();
-    let file = chaos::write(out.path(), steps);
-    let ran = chaos(out.path(), &["--schedule", &file]);
-    assert_eq!(ran.code, Some(exit::NONCONFORMING), "{}{}", ran.out, ran.err);
-    assert!(ran.out.contains("  acknowledged records lost: "), "{}", ran.out);
-    assert!(ran.out.contains("FAILED: 1 of 1 runs failed"), "{}", ran.out);
-    assert!(ran.out.contains(", acknowledged at offsets "), "{}", ran.out);
-    assert!(!ran.out.contains("acknowledged records lost: 0\n"), "{}", ran.out);
-    let again = ran.out.split("--schedule ").nth(1).and_then(|after| after.split(' ').next());
-    assert_eq!(Schedule::read(Path::new(again.expect("a command"))), Schedule::read(file.as_ref()));
-}
-
-#[test]
-#[ignore = "slow"]
-fn chaos_needs_each_kind_of_failure_in_its_schedule() {
-    let kill = Step::Kill { broker: 2 };
-    let pause = Step::Pause { broker: 2 };
-    for (failures, code, words) in [
-        (vec![pause.clone(), kill.clone()], exit::OK, "lost: 0 failures tried: kill, pause"),
-        // A dead broker cannot be paused.
-        (vec![kill, pause], exit::VACUOUS, "never happened: pause;"),
-        (Vec::new(), exit::VACUOUS, "no failure happened"),
-    ] {
-        let out = chaos::folder();
-        let file = chaos::write(out.path(), [vec![Step::Wait { ms: 1000 }], failures].concat());
-        expect(&chaos(out.path(), &["--schedule", &file]), code, words);
-    }
 }
 
 #[test]

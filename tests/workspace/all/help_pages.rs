@@ -61,8 +61,7 @@ fn every_page_says_what_the_command_is_and_fits_a_screen_with_its_own_examples()
 #[test]
 fn the_help_lists_only_the_commands_of_users() {
     let page = run("conform", &["help"]).out;
-    let users =
-        ["search", "replay", "drill", "edges", "simulate", "explore", "accept", "chaos", "kafka"];
+    let users = ["search", "replay", "drill", "edges", "simulate", "explore", "accept", "kafka"];
     assert_eq!(listed(&page, "Commands:"), users);
     let kafka = run("conform", &["kafka", "--help"]).out;
     assert_eq!(listed(&kafka, "Commands:"), ["lose", "replay", "walk"]);

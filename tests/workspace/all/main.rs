@@ -8,7 +8,6 @@ mod aim;
 mod answers;
 mod cases;
 mod changes;
-mod chaos;
 mod check_cli;
 mod check_controls;
 mod checkpoints;

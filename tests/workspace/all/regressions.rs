@@ -708,7 +708,7 @@ pub fn plan(lines: &[Value]) -> Plan {
     Plan::read(file.path()).expect("a plan")
 }
 
-/// Runs a plan as `conform chaos` does. An error has the first finding, and what led to it.
+/// Runs a plan as `conform simulate` does. An error has the first finding, and what led to it.
 pub fn simulate(plan: &Plan) -> Result<(), String> {
     let outcome = simulator::run(plan, Duration::from_secs(60)).expect("a run");
     let Some(finding) = outcome.report.findings.first() else { return Ok(()) };

@@ -272,7 +272,7 @@ fn a_wrong_command_or_plan_is_one_line() {
         r#"{"at_ms":0,"what":"pause","who":{"broker":9},"partition":0,"for_ms":1}"#;
     let late = unknown_broker.replace("\"at_ms\":0", "\"at_ms\":30001");
     for (text, complaint) in [
-        (klog_sim::chaos::generate(0).to_text(), ":1: no header of klog-simulation 1"),
+        (r#"{"format":"klog-trace","version":1}"#.to_owned(), ":1: no header of klog-simulation 1"),
         (header.replace("num.io.threads", "num.threads"), ":1: num.io.threads is missing"),
         (header.replace("{\"controller", "{\"foo\":1,\"controller"), "remove `foo`"),
         (header.replace("\"min_isr\":", "\"min_isr\":1"), ":1: the workload is invalid"),
@@ -284,7 +284,4 @@ fn a_wrong_command_or_plan_is_one_line() {
         let said = refusal(&format!("--schedule {}", file.display()));
         assert!(said.contains(complaint), "{said}");
     }
-
-    let real = run("conform", &["chaos", "--schedule", file.to_str().expect("UTF-8")]);
-    assert!(real.err.contains("give it to `conform simulate`"), "{}", real.err);
 }

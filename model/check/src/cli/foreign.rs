@@ -29,11 +29,10 @@ pub struct FileKind {
 }
 
 /// Texts that only a file of one kind has, the surest first.
-const MARKS: [(&str, FileKind); 11] = [
+const MARKS: [(&str, FileKind); 10] = [
     ("\"klog-trace\"", FileKind::TRACE),
     ("\"klog-process\"", FileKind::new("the log of a process", "conform accept")),
     ("\"klog-drills\"", FileKind::new("a file of drills", "conform drill --drills")),
-    ("\"klog-chaos\"", FileKind::new("a schedule of failures", "conform chaos --schedule")),
     ("\"klog-simulation\"", FileKind::new("a plan", "conform simulate --schedule")),
     ("\"rows\":", FileKind::SUITE),
     ("\"base\":", FileKind::PROTOCOL),

@@ -454,9 +454,8 @@ impl<'a> Report<'a> {
         let Args { built_in, driver, .. } = self.args;
         let is_by_cargo =
             std::env::var_os("CARGO_PKG_NAME").is_some_and(|name| name == env!("CARGO_PKG_NAME"));
-        let features = if cfg!(feature = "mutants") { " --features mutants" } else { "" };
         let program = if is_by_cargo {
-            format!("cargo run{features} --bin conform --")
+            "cargo run --bin conform --".to_owned()
         } else {
             quoted(Path::new(&std::env::args_os().next().unwrap_or_default()))
         };
@@ -467,7 +466,6 @@ impl<'a> Report<'a> {
         words.extend(
             built_in.release.iter().map(|release| format!("--release {}", release.number())),
         );
-        words.extend(built_in.mutant_flags());
         words.extend(pace_flag(pace_ms));
         words.join(" ")
     }

@@ -1,4 +1,4 @@
-//! The clients of `conform simulate` and `conform chaos`. They speak Kafka's protocol to the
+//! The clients of `conform simulate`. They speak Kafka's protocol to the
 //! brokers, and nothing else.
 //!
 //! | file | job |
@@ -44,7 +44,7 @@ use tokio::sync::oneshot;
 
 use super::copies::Losses;
 use super::lock;
-use crate::chaos::{Counts, Finding, Kind};
+use crate::report::{Counts, Finding, Kind};
 use crate::rng::SplitMix64;
 use admin::UNCLEAN_ELECTION;
 use client::Client;

@@ -30,7 +30,7 @@ use serde::Serialize;
 
 use super::executor::MachineId;
 use super::lock;
-use crate::chaos::{Finding, Kind};
+use crate::report::{Finding, Kind};
 use logs::{Batch, Log, Logs};
 
 /// Counts how a run's failures affected the committed records that had not been deleted.

@@ -30,9 +30,9 @@ use super::network::{Lane, QUORUM_PORT};
 use super::plan::{Failure, LastingCut, Plan, SlowDisks, What, millis};
 use super::story::{Note, Rejection, Story};
 use super::world::{LogEntry, World, address};
-use crate::chaos::{Counts, Finding, Kind, Report};
 use crate::judge::{JudgeError, ProcessLog, judge_in_memory};
 use crate::reach::Reach;
+use crate::report::{Counts, Finding, Kind, Report};
 use cluster::{Cluster, TICK};
 use failures::{Focus, Start};
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::plan::{Plan, Stage};
 use super::run::{Outcome, run};
-use crate::chaos::Kind;
+use crate::report::Kind;
 
 /// The maximum number of runs spent on shrinking.
 const RUNS: u32 = 60;

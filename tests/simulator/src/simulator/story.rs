@@ -10,8 +10,8 @@ use serde_json::Value;
 
 use super::run::Outcome;
 use super::world::LogEntry;
-use crate::chaos::{Kind, PROCESS_LOGS, SCHEDULE_FILE};
 use crate::judge::write_logs;
+use crate::report::{Kind, PROCESS_LOGS, SCHEDULE_FILE};
 
 /// The file in a run's folder that holds the complete timeline.
 const STORY_FILE: &str = "story.txt";

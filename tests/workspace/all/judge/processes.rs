@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use klog::client::Connection;
@@ -12,54 +11,29 @@ use klog::wire;
 use klog::witness::line::Line;
 use klog::witness::{Event, file_name};
 use klog_sim::judge::{JudgeError, ProcessLog, judge, judge_in_memory};
+use rustix::process::Signal;
 
-use crate::process::{Process, eventually};
-use crate::support::{binary, run};
+use crate::process::{Broker, Process, eventually, signal, start_cluster};
+use crate::support::run;
 
 // The versions of Kafka's requests that these tests send.
 const PRODUCE_VERSION: i16 = 9;
 const DELETE_RECORDS_VERSION: i16 = 2;
 
-/// A broker that `klog cluster` started.
-struct Broker {
-    id: String,
-    address: String,
-    pid: String,
-}
-
-impl Broker {
-    /// Reads a line of the form `broker 1 on ADDRESS, pid PID, FILE`.
-    fn parse(line: &str) -> Self {
-        let words: Vec<_> = line.split([' ', ',']).collect();
-        Self { id: words[1].to_owned(), address: words[3].to_owned(), pid: words[6].to_owned() }
-    }
-}
-
-/// Starts three brokers with the topic `orders`.
+/// Starts three brokers with the topic `orders`, which write their process logs to `logs`.
 fn start(folder: &Path, settings: &[&str]) -> (Process, Vec<Broker>) {
-    let mut command = Command::new(binary("klog"));
-    command.args(["cluster", "--port", "0", "--set", "klog.process.log.dir=logs"]);
-    command.args(settings.iter().flat_map(|setting| ["--set", setting]));
-    let mut cluster = Process::spawn(command.current_dir(folder));
-
-    let brokers: Vec<_> = cluster.lines().take(3).map(|line| Broker::parse(&line)).collect();
-    run("klog", &["topic", "--bootstrap-server", &brokers[0].address, "create", "orders"]);
-    (cluster, brokers)
-}
-
-fn signal(name: &str, pid: &str) {
-    Command::new("sh").args(["-c", &format!("kill -{name} {pid}")]).status().unwrap();
-}
-
-fn stop(mut process: Process) {
-    signal("TERM", &process.0.id().to_string());
-    eventually("the process exits", || process.0.try_wait().unwrap());
+    let logs = format!("klog.process.log.dir={}", folder.join("logs").display());
+    start_cluster(folder, &[settings, &[&logs]].concat())
 }
 
 /// Returns whether this broker acknowledges a record.
 fn produce(address: &str) -> bool {
-    let batch =
-        batch::build(&[NewRecord { key: Some(b"key"), ..NewRecord::default() }; 2]).unwrap();
+    produce_value(address, b"value")
+}
+
+fn produce_value(address: &str, value: &[u8]) -> bool {
+    let record = NewRecord { key: Some(b"key"), value: Some(value), ..NewRecord::default() };
+    let batch = batch::build(&[record; 2]).unwrap();
     let partitions = vec![wire::ProducePartition { partition: 0, records: Some(&batch[..]) }];
     let topics = vec![wire::ProduceTopic { name: "orders", partitions }];
     let request =
@@ -94,7 +68,7 @@ fn a_run_of_real_processes_with_a_killed_leader_and_a_deletion_is_accepted() {
 
     // Each search for the leader produces one batch of two records.
     let killed = leader();
-    signal("KILL", &killed.pid);
+    signal(killed.pid, Signal::KILL);
     for _ in 0..10 {
         leader();
     }
@@ -102,24 +76,96 @@ fn a_run_of_real_processes_with_a_killed_leader_and_a_deletion_is_accepted() {
     // When the killed broker restarts, the leader's log starts inside a batch.
     assert!(delete_below(&leader().address, 11));
     let id = &killed.id;
-    let mut restarted = Command::new(binary("klog"));
-    restarted.args(["serve", "--config", &format!("klog-data/broker-{id}.properties")]);
-    let mut restarted = Process::spawn(restarted.current_dir(&folder));
-    // Wait until the broker serves. An earlier signal would leave its process log unfinished.
-    restarted.lines().next();
+    let restarted = serve(folder.path(), killed);
 
     // Its new segment begins with that batch, at offset 10.
     let segment = folder.path().join(format!("klog-data/broker-{id}/orders-0/{:020}.log", 10));
     eventually("the broker copies the log", || {
         segment.metadata().ok().filter(|file| file.len() > 0)
     });
-    stop(restarted);
-    stop(cluster);
+    restarted.interrupt();
+    cluster.interrupt();
     assert!(segment.exists());
 
     let allowed = judge(&folder.path().join("logs")).unwrap_or_else(|error| panic!("{error}"));
     assert!(allowed.killed >= 1 && allowed.elections >= 1, "{allowed:?}");
     assert!(allowed.acknowledged >= 11 && allowed.lost == 0, "{allowed:?}");
+}
+
+/// Restarts a broker of the cluster from its settings file.
+fn serve(folder: &Path, broker: &Broker) -> Process {
+    let file = format!("klog-data/broker-{}.properties", broker.id);
+    let mut process = Process::start(folder, &["serve", "--config", &file]);
+    process.line("serves");
+    process
+}
+
+/// The simulator has these failures too, but neither threads nor the system's own errors.
+#[test]
+#[ignore = "slow"]
+#[cfg(target_os = "linux")]
+fn a_run_of_real_processes_whose_writes_and_flushes_fail_is_accepted() {
+    use std::io;
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use klog::server::settings::Settings;
+    use klog::server::sync_file;
+    use klog::witness::{End, end_log};
+    use rustix::process::{Pid, Resource, Rlimit, prlimit};
+
+    use crate::process::suspend;
+
+    /// How large a file may grow on a full disk.
+    const ROOM: u64 = 4 << 20;
+    static FLUSHES_FAIL: AtomicBool = AtomicBool::new(false);
+
+    let folder = tempfile::tempdir().unwrap();
+    let (dir, logs) = (folder.path(), folder.path().join("logs"));
+    let (mut cluster, brokers) = start(dir, &["log.flush.interval.messages=1"]);
+    let leader =
+        || eventually("a leader", || brokers.iter().find(|broker| produce(&broker.address)));
+
+    // A limit on the size of its files stands in for the leader's full disk. Only its segment
+    // reaches that soon.
+    let full = leader();
+    let limit = Rlimit { current: Some(ROOM), maximum: Some(ROOM) };
+    prlimit(Pid::from_raw(full.pid as i32), Resource::Fsize, limit).unwrap();
+    eventually("a write fails", || (!produce_value(&full.address, &[0; 500_000])).then_some(()));
+    cluster.line("exited");
+    leader();
+
+    // It comes back with a disk that fails every flush, and stops at its first append.
+    let settings = dir.join(format!("klog-data/broker-{}.properties", full.id));
+    let settings = Settings::read(&settings).unwrap();
+    let flush = |file: &Path| {
+        if FLUSHES_FAIL.load(Ordering::SeqCst) {
+            Err(io::Error::other("no flush"))
+        } else {
+            sync_file(file)
+        }
+    };
+    let failing = klog::server::Broker::start(settings, flush).unwrap();
+    FLUSHES_FAIL.store(true, Ordering::SeqCst);
+    eventually("a flush fails", || {
+        leader();
+        failing.failure()
+    });
+    assert!(failing.shut_down().is_err());
+    end_log(&logs, BrokerId(full.id), End::Crash).unwrap();
+
+    // The next leader is paused, and the repaired broker must take part without it.
+    let repaired = serve(dir, full);
+    let paused = leader();
+    let is_other = |broker: &&Broker| broker.id != paused.id && produce(&broker.address);
+    suspend(if paused.id == full.id { repaired.child.id() } else { paused.pid });
+    eventually("another leader", || brokers.iter().find(is_other));
+    signal(if paused.id == full.id { repaired.child.id() } else { paused.pid }, Signal::CONT);
+    leader();
+
+    assert_eq!([repaired.interrupt(), cluster.interrupt()], [Some(0); 2]);
+    let allowed = judge(&logs).unwrap_or_else(|error| panic!("{error}"));
+    assert!(allowed.killed >= 2 && allowed.elections >= 2, "{allowed:?}");
+    assert!(allowed.acknowledged >= 10 && allowed.lost == 0, "{allowed:?}");
 }
 
 /// Reads the log of each broker's first process.
@@ -166,7 +212,7 @@ fn a_run_of_real_processes_that_compact_and_reassign_is_accepted_only_if_their_l
     // Broker 3 copies the compacted log with its gaps.
     reassign("3,2");
     produce_until(&[1], "removed");
-    stop(cluster);
+    cluster.interrupt();
 
     let allowed = judge(&logs).unwrap_or_else(|error| panic!("{error}"));
     assert!(allowed.acknowledged > 0 && allowed.lost == 0, "{allowed:?}");

@@ -36,7 +36,7 @@ use klog::wire::TopicId;
 
 use super::Place;
 use super::work::Topic;
-use crate::chaos::{Counts, Finding, Kind};
+use crate::report::{Counts, Finding, Kind};
 use asked::Asked;
 use ledger::{Ledger, Log};
 

@@ -18,7 +18,7 @@ use super::producer::ProduceRequest;
 use super::reads::{Fetch, Fetched, Wanted};
 use super::records::{Draft, Seen};
 use super::work::{Chore, Habits};
-use crate::chaos::{Finding, Kind};
+use crate::report::{Finding, Kind};
 use crate::simulator::chance::Chance as _;
 
 /// The key of a probe's records. No producer uses it.

@@ -19,9 +19,9 @@ use klog_host::{Host, race};
 use tokio::sync::Notify;
 
 use super::hangs::Excuses;
-use crate::chaos::{Counts, Finding, Kind};
 use crate::judge::ProcessLog;
 use crate::reach::Reach;
+use crate::report::{Counts, Finding, Kind};
 use crate::simulator::disk::{Disk, FAILED_FLUSH, NO_SPACE};
 use crate::simulator::executor::{MachineId, Termination};
 use crate::simulator::lock;

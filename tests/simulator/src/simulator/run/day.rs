@@ -11,7 +11,7 @@ use klog_host::race;
 use super::Run;
 use super::cluster::{Cluster, TICK};
 use super::peace::{self, Cause, Peace};
-use crate::chaos::{Counts, Finding};
+use crate::report::{Counts, Finding};
 use crate::simulator::chance::MS;
 use crate::simulator::clients::{self, Clients, Ending, Guest};
 use crate::simulator::day::{Day, Edit, Job, ORDINARY_DAY};

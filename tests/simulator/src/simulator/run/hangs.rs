@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::Run;
 use super::cluster::Cluster;
 use super::failures::{Focus, names};
-use crate::chaos::{Finding, Kind};
+use crate::report::{Finding, Kind};
 use crate::simulator::chance::{MS, Nanos};
 use crate::simulator::clients::Clients;
 use crate::simulator::disk::{Hang, Slowdown};

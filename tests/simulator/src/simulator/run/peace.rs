@@ -14,7 +14,7 @@ use klog::storage::data::layout::{PARTITION_FILE, Purpose, QUORUM_DIRECTORY, par
 use serde_json::Value;
 
 use super::cluster::{Cluster, TICK, id};
-use crate::chaos::{Finding, Kind};
+use crate::report::{Finding, Kind};
 use crate::simulator::disk::Disk;
 use crate::simulator::executor::MachineId;
 use crate::simulator::lock;

@@ -9,7 +9,7 @@ use klog::types::ErrorCode;
 
 use super::super::Place;
 use super::{At, Judge};
-use crate::chaos::Kind;
+use crate::report::Kind;
 
 #[derive(Default)]
 pub struct Groups {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::super::records::{Polled, Seen, Written};
 use super::bounds::Peaks;
 use super::{Asked, At, Verdict};
-use crate::chaos::Kind;
+use crate::report::Kind;
 
 /// What the clients know of a partition's log. A recreated topic gets a new `Log`.
 #[derive(Default)]

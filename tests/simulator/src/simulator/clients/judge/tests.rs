@@ -13,7 +13,7 @@ use klog::wire::TopicId;
 use super::super::records::{self, Draft, Polled};
 use super::super::work::{Retention, Topic};
 use super::{FetchedPartition, Judge, Ledger, Place, Stamp};
-use crate::chaos::Kind::{self, Anomaly, Lost};
+use crate::report::Kind::{self, Anomaly, Lost};
 use crate::simulator::copies::Loss;
 
 const PLACE: Place = Place { topic: 0, partition: 0 };

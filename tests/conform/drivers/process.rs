@@ -1,4 +1,4 @@
-//! A real server as a child process, for drills and for `conform chaos`.
+//! A real server as a child process.
 
 use std::fs::{self, File};
 use std::io;
@@ -21,12 +21,10 @@ pub struct Ending {
 }
 
 impl Process {
-    /// Starts a server, and appends its standard error to `log`. Its standard output goes there
-    /// too, unless `stdout` is given.
-    pub fn spawn(mut command: Command, log: PathBuf, stdout: Option<Stdio>) -> io::Result<Self> {
+    /// Starts a server, and appends its output to `log`.
+    pub fn spawn(mut command: Command, log: PathBuf) -> io::Result<Self> {
         let file = File::options().create(true).append(true).open(&log)?;
-        let stdout = stdout.unwrap_or(file.try_clone()?.into());
-        command.stdin(Stdio::piped()).stdout(stdout).stderr(file);
+        command.stdin(Stdio::piped()).stdout(file.try_clone()?).stderr(file);
         Ok(Self { child: Supervised::spawn(&mut command)?, log })
     }
 
@@ -39,12 +37,12 @@ impl Process {
 }
 
 impl Ending {
-    pub fn last_line(&self) -> &str {
+    fn last_line(&self) -> &str {
         self.log.lines().last().unwrap_or_default()
     }
 
     /// Returns the place and message of a Rust program's panic.
-    pub fn panic(&self) -> Option<String> {
+    fn panic(&self) -> Option<String> {
         let at = self.log.find("panicked at")?;
         Some(self.log[at..].lines().take(2).collect::<Vec<_>>().join(" "))
     }

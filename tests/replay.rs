@@ -1,9 +1,6 @@
 //! Replays the committed traces on the real code. The code must match each trace or diverge as
 //! predicted. It must also ignore stale messages.
 
-#[cfg(feature = "mutants")]
-extern crate klog_mutated as klog;
-
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;

@@ -32,7 +32,7 @@ use rustix::process::Signal;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::wait::retry;
+use klog_support::process::retry;
 
 const PATIENCE: Duration = Duration::from_secs(90);
 const DRIVERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/drivers");

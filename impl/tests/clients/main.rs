@@ -7,8 +7,6 @@ mod client;
 mod driver;
 mod secured;
 mod tools;
-#[path = "../server/wait.rs"]
-mod wait;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -54,7 +52,7 @@ fn clients_carry_on_when_a_leader_is_killed() {
     for client in &mut clients {
         client.send("gzip");
     }
-    wait::pause(Duration::from_millis(300));
+    std::thread::sleep(Duration::from_millis(300));
     kill_process(broker_1_pid, Signal::KILL).unwrap();
     thread::scope(|scope| {
         for client in &mut clients {

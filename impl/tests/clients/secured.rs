@@ -13,8 +13,8 @@ use klog_host::os::ReservedPort;
 
 use crate::client::Client;
 use crate::driver::{self, Process};
-use crate::wait::pause;
 use crate::{CLIENTS, KLOG};
+use std::thread::sleep;
 
 #[test]
 #[ignore = "installs and runs six clients"]
@@ -55,7 +55,7 @@ fn clients_log_in_over_tls_and_have_no_error_in_a_rolling_restart() {
                 // The test does not wait for offset commits, so any record may be delivered again.
                 client.reads_on([0; 3]);
                 rounds.fetch_add(1, SeqCst);
-                pause(Duration::from_millis(20));
+                sleep(Duration::from_millis(20));
             }
         };
         let clients: Vec<_> = CLIENTS
@@ -69,7 +69,7 @@ fn clients_log_in_over_tls_and_have_no_error_in_a_rolling_restart() {
             for (client, rounds) in clients.iter().zip(&rounds) {
                 let before = rounds.load(SeqCst);
                 while rounds.load(SeqCst) == before && !client.is_finished() {
-                    pause(Duration::from_millis(20));
+                    sleep(Duration::from_millis(20));
                 }
             }
         };

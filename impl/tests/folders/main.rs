@@ -1,6 +1,7 @@
 //! Tests klog's data folders on the real file system: startup, damage, and the commands that read a
 //! folder. `tests/kafka` covers folders that Kafka wrote.
 
+mod commands;
 mod compare;
 mod damage;
 mod demo;

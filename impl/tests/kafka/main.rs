@@ -18,6 +18,4 @@ mod settings;
 #[path = "../server/support.rs"]
 #[expect(dead_code, reason = "the tests of the server use the rest")]
 mod support;
-#[path = "../server/wait.rs"]
-mod wait;
 mod wire;

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use klog::node::{ClientId, Direction, Node, Outgoing, Peer};
 
 use crate::support::read_frame;
-use crate::wait::pause;
+use std::thread::sleep;
 
 /// A node, its connections, and a record of their traffic.
 pub struct State {
@@ -87,7 +87,7 @@ impl Server {
             while let Ok(frame) = read_frame(&mut stream) {
                 // A node responds to a fetch at once, even if it has no records. Without this
                 // pause, an idle leader and follower would keep a CPU core busy.
-                pause(Duration::from_millis(10));
+                sleep(Duration::from_millis(10));
                 server.receive(peer, &frame);
             }
         });

@@ -24,7 +24,7 @@ use crate::files;
 use crate::java::{self, Kafka};
 use crate::server::Server;
 use crate::support::read_frame;
-use crate::wait::{PATIENCE, retry};
+use klog_support::process::{PATIENCE, retry};
 
 /// The id of the Kafka broker.
 const KAFKA: i32 = 1;

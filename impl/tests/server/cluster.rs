@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use klog::types::ErrorCode;
+pub use klog_support::process::{Broker, start_cluster as start};
 use rustix::process::Signal;
 use tempfile::tempdir;
 
@@ -10,43 +11,6 @@ use crate::support::{
     ACKS_ALL, Client, EXIT_UNAVAILABLE, EXIT_USAGE, Process, TOPIC, eventually, klog, signal,
     suspend, thread_states,
 };
-
-/// A running broker.
-#[derive(Clone, Default)]
-pub struct BrokerHandle {
-    pub address: String,
-    pub pid: u32,
-}
-
-impl BrokerHandle {
-    /// Returns a handle without a pid, for a broker that the test does not signal through it.
-    pub fn at(address: String) -> Self {
-        Self { address, pid: 0 }
-    }
-}
-
-/// Starts three brokers with [`TOPIC`]. Returns the cluster, and its brokers in the order of their
-/// ids.
-pub fn start(dir: &Path, settings: &[&str]) -> (Process, Vec<BrokerHandle>) {
-    let mut arguments = vec!["cluster", "--nodes", "3", "--port", "0"];
-    arguments.extend(settings.iter().flat_map(|setting| ["--set", setting]));
-    let mut cluster = Process::start(dir, &arguments);
-    let brokers = [1, 2, 3].map(|id| {
-        let line = cluster.line(&format!("broker {id} on "));
-
-        // The line begins with "broker 1 on ADDRESS, pid PID,".
-        let words: Vec<_> = line.split([' ', ',']).collect();
-        BrokerHandle { address: words[3].to_owned(), pid: words[6].parse().unwrap() }
-    });
-    let addresses = brokers.clone().map(|broker| broker.address).join(",");
-    assert_eq!(cluster.line("bootstrap"), format!("bootstrap.servers={addresses}"));
-
-    // Retry while the quorum is unavailable. Any other failure is accepted, because the topic
-    // already exists after a restart.
-    let create = || klog(dir, &["topic", "create", TOPIC, "--bootstrap-server", &addresses]).0;
-    eventually("the topic is created", || (create() != EXIT_UNAVAILABLE).then_some(()));
-    (cluster, brokers.into())
-}
 
 /// Waits for a broker to exit, and restarts it with the command that the cluster prints.
 pub fn restart(dir: &Path, cluster: &mut Process) -> Process {
@@ -59,7 +23,7 @@ pub fn restart(dir: &Path, cluster: &mut Process) -> Process {
 }
 
 /// Kills all brokers at once. They are paused first, so that none sees another one die.
-pub fn kill_all(cluster: &mut Process, brokers: &[BrokerHandle]) {
+pub fn kill_all(cluster: &mut Process, brokers: &[Broker]) {
     for broker in brokers {
         suspend(broker.pid);
     }
@@ -70,22 +34,20 @@ pub fn kill_all(cluster: &mut Process, brokers: &[BrokerHandle]) {
 }
 
 /// Produces a value, and returns the index of the broker that acknowledged it.
-pub fn produce(brokers: &[BrokerHandle], value: &str) -> usize {
-    let acknowledges =
-        |broker: &BrokerHandle| Client::to(&broker.address).produce(0, value).is_ok();
+pub fn produce(brokers: &[Broker], value: &str) -> usize {
+    let acknowledges = |broker: &Broker| Client::to(&broker.address).produce(0, value).is_ok();
     eventually("a leader acknowledges", || brokers.iter().position(acknowledges))
 }
 
 /// Waits until each broker's process is gone or a zombie.
-fn await_exit(brokers: &[BrokerHandle]) {
-    let has_exited =
-        |broker: &BrokerHandle| thread_states(broker.pid).iter().all(|&state| state == 'Z');
+fn await_exit(brokers: &[Broker]) {
+    let has_exited = |broker: &Broker| thread_states(broker.pid).iter().all(|&state| state == 'Z');
     eventually("no broker outlives its cluster", || brokers.iter().all(has_exited).then_some(()));
 }
 
 /// Waits until one of the brokers serves at least `count` values, and returns them.
-pub fn consume(brokers: &[BrokerHandle], count: usize) -> Vec<String> {
-    let values_from = |broker: &BrokerHandle| {
+pub fn consume(brokers: &[Broker], count: usize) -> Vec<String> {
+    let values_from = |broker: &Broker| {
         Client::to(&broker.address).consume().ok().filter(|values| values.len() >= count)
     };
     let mut values = eventually("a leader serves all", || brokers.iter().find_map(values_from));

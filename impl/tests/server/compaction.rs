@@ -13,7 +13,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
-use crate::cluster::{BrokerHandle, restart, start};
+use crate::cluster::{Broker, restart, start};
 use crate::operating::{await_partition, run};
 use crate::support::{
     ACKS_ALL, Client, FETCH_VERSION, Process, TIMEOUT_MS, broker, eventually, klog, signal,
@@ -31,7 +31,7 @@ const COMPACTED: [&str; 4] = [
 type Records = BTreeMap<u64, (String, Option<String>)>;
 
 /// Produces a record to whichever of these brokers leads, and adds it to `sent`.
-fn put(brokers: &[BrokerHandle], sent: &mut Records, key: &str, value: Option<String>) {
+fn put(brokers: &[Broker], sent: &mut Records, key: &str, value: Option<String>) {
     let record = NewRecord {
         key: Some(key.as_bytes()),
         value: value.as_ref().map(String::as_bytes),
@@ -39,7 +39,7 @@ fn put(brokers: &[BrokerHandle], sent: &mut Records, key: &str, value: Option<St
     };
     let batch = batch::build(&[record]).unwrap();
 
-    let produce_to = |broker: &BrokerHandle| {
+    let produce_to = |broker: &Broker| {
         let mut client = Client::to(&broker.address);
         client.send_batch(ACKS_ALL, TIMEOUT_MS, &[0], &batch);
         client.produced()[0].ok()
@@ -49,7 +49,7 @@ fn put(brokers: &[BrokerHandle], sent: &mut Records, key: &str, value: Option<St
 }
 
 /// Overwrites three keys often enough to fill several segments.
-fn overwrite(brokers: &[BrokerHandle], sent: &mut Records) {
+fn overwrite(brokers: &[Broker], sent: &mut Records) {
     for n in 0..12 {
         put(brokers, sent, &format!("busy {}", n % 3), Some(format!("{:>300}", sent.len())));
     }
@@ -291,7 +291,7 @@ fn the_tombstone_at_the_end_of_a_log_stays() {
     let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
     let settings = format!("{}\nklog.fast.clock=10000@{now}", COMPACTED.join("\n"));
     let (broker, client) = broker(dir.path(), &settings, sync_file);
-    let brokers = [BrokerHandle::at(client.address())];
+    let brokers = [Broker::at(client.address())];
     for key in ["a", "b"] {
         put(&brokers, &mut Records::new(), key, None);
     }

@@ -13,7 +13,7 @@ use klog_host::os::OsFiles;
 use serde_json::Value;
 use tempfile::{TempDir, tempdir};
 
-use crate::cluster::{BrokerHandle, produce};
+use crate::cluster::{Broker, produce};
 use crate::operating::run;
 use crate::strays::{await_line, serve};
 use crate::support::{
@@ -35,7 +35,7 @@ const NO_PARTITION: [i32; 0] = [];
 /// A single broker with two partitions of one record each.
 struct Fixture {
     process: Option<Process>,
-    broker: BrokerHandle,
+    broker: Broker,
     folder: TempDir,
 }
 
@@ -52,7 +52,7 @@ impl Fixture {
         )
         .unwrap();
 
-        let mut this = Self { process: None, broker: BrokerHandle::default(), folder };
+        let mut this = Self { process: None, broker: Broker::default(), folder };
         this.start();
         this.klog("topic create orders --partitions 2");
         this.write();

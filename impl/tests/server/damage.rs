@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use serde_json::json;
 use tempfile::tempdir;
 
-use crate::cluster::{BrokerHandle, consume, produce, start};
+use crate::cluster::{Broker, consume, produce, start};
 use crate::operating::{await_metrics, await_partition, run};
 use crate::strays::{await_line, partition_dir, serve, serve_with_a_record, settings_file};
 use crate::support::{
@@ -42,13 +42,13 @@ fn flip(path: &Path, position: u64) -> Vec<u8> {
 }
 
 /// Starts a cluster and produces [`VALUES`]. Also returns the indexes of the leader and followers.
-fn cluster_with_values(dir: &Path) -> (Process, Vec<BrokerHandle>, [usize; 3]) {
+fn cluster_with_values(dir: &Path) -> (Process, Vec<Broker>, [usize; 3]) {
     let (cluster, brokers) = start(dir, &["log.retention.ms=-1"]);
     let leader = VALUES.map(|value| produce(&brokers, value))[3];
     (cluster, brokers, [0, 1, 2].map(|step| (leader + step) % 3))
 }
 
-fn kill(cluster: &mut Process, broker: &BrokerHandle) {
+fn kill(cluster: &mut Process, broker: &Broker) {
     signal(broker.pid, Signal::KILL);
     cluster.line("exited");
 }

@@ -96,7 +96,7 @@ fn a_broker_serves_and_shuts_down_while_nobody_reads_its_log() {
 
     let mut process =
         Process::logging(dir.path(), &["serve", "--config", "settings"], writer.into());
-    let mut client = process.client();
+    let mut client = Client::to(&process.address());
     client.run(&format!("topic create {TOPIC}"));
     assert_eq!(eventually("a write", || client.produce(0, "a").ok()), 0);
     assert_eq!(process.interrupt(), Some(0));

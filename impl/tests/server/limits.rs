@@ -33,7 +33,7 @@ fn it_has_more_partitions_and_clients_than_files() {
     for round in 1..=2 {
         let arguments = ["-c", "ulimit -n 100; exec \"$0\" serve --config one", CURRENT];
         let mut broker = Process::of("sh".as_ref(), dir.path(), &arguments, Stdio::inherit());
-        let mut client = broker.client();
+        let mut client = Client::to(&broker.address());
         client.pipe("produce orders --key-separator :", &lines);
         assert_eq!(client.run("consume orders").matches('v').count(), round * 3000);
 

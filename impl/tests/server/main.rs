@@ -31,4 +31,3 @@ mod strays;
 mod support;
 mod topics;
 mod versions;
-mod wait;

@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
-use crate::cluster::{BrokerHandle, consume, produce, restart, start};
+use crate::cluster::{Broker, consume, produce, restart, start};
 use crate::groups::{commit, connect};
 use crate::support::{
     ACKS_LEADER, EXIT_NO, EXIT_USAGE, Process, TIMEOUT_MS, TOPIC, eventually, klog, signal,
@@ -16,7 +16,7 @@ use crate::support::{
 };
 
 /// Runs a `klog` command against a broker. Returns its exit code and all its output.
-pub fn run(broker: &BrokerHandle, command: &str) -> (i32, String) {
+pub fn run(broker: &Broker, command: &str) -> (i32, String) {
     let arguments: Vec<_> =
         command.split(' ').chain(["--bootstrap-server", &broker.address]).collect();
     let (code, out, err) = klog(Path::new("."), &arguments);
@@ -24,7 +24,7 @@ pub fn run(broker: &BrokerHandle, command: &str) -> (i32, String) {
 }
 
 /// Waits until the first partition has these fields.
-pub fn await_partition(broker: &BrokerHandle, fields: &Value) {
+pub fn await_partition(broker: &Broker, fields: &Value) {
     eventually(&fields.to_string(), || {
         let (_, output) = run(broker, &format!("describe partitions {TOPIC} --format json"));
         let described: Value = serde_json::from_str(&output).ok()?;
@@ -219,7 +219,7 @@ fn each_line_of_the_log_can_be_json() {
     let log = std::fs::File::create(dir.path().join("log")).unwrap();
     let mut broker = Process::logging(dir.path(), &["serve", "--config", "settings"], log.into());
 
-    let handle = BrokerHandle::at(broker.address());
+    let handle = Broker::at(broker.address());
     assert_eq!(run(&handle, &format!("topic create {TOPIC}")).0, 0);
 
     // Provoke a warning with bytes that are no Kafka request.

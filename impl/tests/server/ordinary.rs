@@ -7,7 +7,7 @@ use std::path::Path;
 use rustix::process::Signal;
 use tempfile::tempdir;
 
-use crate::cluster::{BrokerHandle, consume, produce, start};
+use crate::cluster::{Broker, consume, produce, start};
 use crate::strays::{await_line, partition_dir, serve, serve_with_a_record, settings_file};
 use crate::support::{Client, EXIT_USAGE, eventually, klog, signal, single_broker_settings};
 
@@ -27,7 +27,7 @@ fn the_metadata_is_found_in_any_folder_and_a_second_copy_is_refused() {
     for folders in ["new,old", "old,new"] {
         configure(dir, folders);
         let mut broker = serve(dir, "one");
-        assert_eq!(consume(&[BrokerHandle::at(broker.address())], 1), ["precious"]);
+        assert_eq!(consume(&[Broker::at(broker.address())], 1), ["precious"]);
         broker.interrupt();
         let said = fs::read_to_string(dir.join("one.log")).unwrap();
         assert!(!said.contains("WARN"), "{said}");
@@ -66,7 +66,7 @@ fn only_a_marked_copy_goes_with_its_topic_and_a_half_deleted_log_goes_at_startup
     // The start removes the half-deleted log, and the topic's deletion removes the marked copy.
     let remaining = || left.each_ref().map(|directory| directory.exists());
     let mut broker = serve(dir, "one");
-    let client = broker.client();
+    let client = Client::to(&broker.address());
     assert_eq!(remaining(), [true, true, false]);
     client.run("topic delete orders");
     eventually("the copy goes", || (remaining() == [false, true, false]).then_some(()));

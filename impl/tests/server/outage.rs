@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
-use crate::cluster::{BrokerHandle, consume, kill_all, produce, start};
+use crate::cluster::{Broker, consume, kill_all, produce, start};
 use crate::fleet::{CURRENT, Fleet};
 use crate::operating::{await_metrics, await_partition, metrics_listeners, run};
 use crate::retention::delete_records;
@@ -23,7 +23,7 @@ use crate::support::{
 
 /// Starts three brokers, produces two records and kills all the brokers. Returns the brokers and
 /// their metrics addresses. The file `shorter` is a copy of the segment with only the first record.
-fn outage(dir: &Path) -> (Vec<BrokerHandle>, Vec<String>) {
+fn outage(dir: &Path) -> (Vec<Broker>, Vec<String>) {
     let (mut cluster, brokers) =
         start(dir, &["replica.high.watermark.checkpoint.interval.ms=900000"]);
     let metrics = metrics_listeners(&mut cluster);

@@ -23,7 +23,7 @@ fn serve(dir: &Path) -> Process {
 fn write_a_record(dir: &Path, more: &str) {
     fs::write(dir.join("settings"), single_broker_settings("data".as_ref(), more)).unwrap();
     let mut broker = serve(dir);
-    broker.client().pipe("produce t", "private");
+    Client::to(&broker.address()).pipe("produce t", "private");
     assert_eq!(broker.interrupt(), Some(0));
 }
 
@@ -71,7 +71,7 @@ fn folders_that_are_open_get_closed_and_their_parents_do_not() {
     open_to_all(dir.path());
 
     let mut broker = serve(dir.path());
-    assert_eq!(broker.client().run("consume t"), "private\n");
+    assert_eq!(Client::to(&broker.address()).run("consume t"), "private\n");
     let closed = ["data", "metadata/__klog_quorum", "steps/broker-1.1.jsonl"];
     assert_eq!(closed.map(mode_of), [0o700; 3]);
     assert_eq!([".", "metadata", "steps"].map(mode_of), [0o755; 3]);

@@ -13,7 +13,7 @@ use rustix::process::Signal;
 use serde_json::json;
 use tempfile::tempdir;
 
-use crate::cluster::{BrokerHandle, consume, kill_all, start};
+use crate::cluster::{Broker, consume, kill_all, start};
 use crate::outage::{replace_with_copy, start_brokers};
 use crate::retention::{await_fields, delete_records, two_replicas};
 use crate::strays::{serve, settings_file};
@@ -55,7 +55,7 @@ fn batch_of(id: i64, sequence: i32) -> Vec<u8> {
 
 /// Retries a batch on each broker in turn. Returns the index of the broker that acknowledges it,
 /// and the offset.
-fn send_until_acknowledged(brokers: &[BrokerHandle], batch: (i64, i32)) -> (usize, u64) {
+fn send_until_acknowledged(brokers: &[Broker], batch: (i64, i32)) -> (usize, u64) {
     let mut turns = brokers.iter().enumerate().cycle();
     eventually("a leader acknowledges", || {
         let (index, broker) = turns.next()?;
@@ -72,7 +72,7 @@ fn a_retry_is_appended_once_and_acknowledged_only_when_committed() {
 
     // After sequence 0, sequence 2 leaves a gap.
     let (position, _) = send_until_acknowledged(&brokers, (id, 0));
-    let BrokerHandle { address: leader, pid: leader_pid } = brokers.remove(position);
+    let Broker { address: leader, pid: leader_pid } = brokers.remove(position);
     assert_eq!(send(&leader, (id, 2), TIMEOUT_MS), Err(ErrorCode::OutOfOrderSequenceNumber));
 
     // While a follower is paused, neither a batch nor its retry is acknowledged. Afterwards a third

@@ -14,7 +14,7 @@ use rustix::process::Signal;
 use serde_json::json;
 use tempfile::tempdir;
 
-use crate::cluster::{BrokerHandle, produce, start};
+use crate::cluster::{Broker, produce, start};
 use crate::fleet::{CURRENT, Fleet};
 use crate::operating::await_partition;
 use crate::support::{
@@ -278,7 +278,7 @@ pub fn two_replicas(more: &'static str) -> Fleet {
 
 /// Waits until broker 3 shows these fields of the partition.
 pub fn await_fields(fleet: &Fleet, fields: &serde_json::Value) {
-    await_partition(&BrokerHandle::at(fleet.address(3).to_owned()), fields);
+    await_partition(&Broker::at(fleet.address(3).to_owned()), fields);
 }
 
 /// Waits until a broker leads, and gives it `count` batches from [`produce_at`] with this

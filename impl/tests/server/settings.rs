@@ -245,7 +245,7 @@ fn a_broker_starts_from_the_environment_and_says_once_what_has_no_effect() {
     let log = File::create(dir.path().join("log")).unwrap();
     let mut broker = Process::of("env".as_ref(), dir.path(), &arguments, log.into());
 
-    let client = broker.client();
+    let client = Client::to(&broker.address());
     client.run("topic create t");
     assert!(client.run("topic describe t").contains(", retention.ms=3, segment.ms=2\n"));
     let said = std::fs::read_to_string(dir.path().join("log")).unwrap();

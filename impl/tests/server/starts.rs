@@ -55,7 +55,7 @@ fn a_start_reads_no_closed_segment_unless_it_has_reason_to() {
 
     // Fill the log. Crash once the recovery point has passed the four closed segments.
     let mut broker = serve(dir, "one");
-    let mut client = broker.client();
+    let mut client = Client::to(&broker.address());
     client.run("topic create orders");
     send(&mut client, EARLY_PRODUCER, 0);
     for sequence in 0..BUSY_BATCHES {
@@ -70,7 +70,7 @@ fn a_start_reads_no_closed_segment_unless_it_has_reason_to() {
     // Starts and stops the broker, and returns how many bytes it had read when it began to serve.
     let bytes_read_by_start = || {
         let mut broker = serve(dir, "one");
-        let mut client = broker.client();
+        let mut client = Client::to(&broker.address());
         let read = bytes_read(&broker);
 
         // The broker still knows both producers, so a retry of each one's last batch gets the

@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use serde_json::json;
 use tempfile::tempdir;
 
-use crate::cluster::{BrokerHandle, kill_all, produce, start};
+use crate::cluster::{Broker, kill_all, produce, start};
 use crate::operating::{await_partition, run};
 use crate::support::{
     Client, EXIT_NO, Process, TOPIC, eventually, klog, signal, single_broker_settings, suspend,
@@ -40,7 +40,7 @@ pub fn serve_with_a_record(dir: &Path) -> Process {
     let mut broker = serve(dir, "one");
     let address = broker.address();
     klog(dir, &["topic", "create", TOPIC, "--bootstrap-server", &address]);
-    produce(&[BrokerHandle::at(address)], "precious");
+    produce(&[Broker::at(address)], "precious");
     broker
 }
 

@@ -5,8 +5,7 @@ use std::collections::VecDeque;
 use std::io::{self, Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Command, Stdio};
-use std::sync::mpsc::Receiver;
+use std::process::Command;
 
 use klog::client::Connection;
 use klog::server::Broker;
@@ -16,11 +15,7 @@ use klog::storage::log::batch::{self, NewRecord};
 use klog::types::{BrokerId, ErrorCode, Offset};
 use klog::wire::{self, CorrelationId, TopicId};
 use klog_host::os::ReservedPort;
-use klog_launch::process::Supervised;
-use rustix::process::{Pid, Signal, kill_process};
-
-pub use crate::wait::PATIENCE;
-use crate::wait::retry;
+pub use klog_support::process::{PATIENCE, Process, eventually, signal, suspend, thread_states};
 
 pub const TOPIC: &str = "orders";
 
@@ -43,12 +38,6 @@ pub const EXIT_IO: i32 = 74;
 // The API versions of the requests that a `Client` sends.
 pub const PRODUCE_VERSION: i16 = 9;
 pub const FETCH_VERSION: i16 = 11;
-
-/// Repeats `attempt` until it returns a value. Panics with `what` after [`PATIENCE`].
-#[track_caller]
-pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
-    retry(|| attempt().ok_or(what))
-}
 
 /// Returns an address that stays reserved until the calling test's thread exits.
 pub fn reserved_address() -> String {
@@ -85,117 +74,6 @@ pub fn broker(dir: &Path, more: &str, sync: fn(&Path) -> io::Result<()>) -> (Bro
     // This fails if the topic exists already, as it does after a restart.
     broker.propose(metadata::Command::CreateTopic { name: TOPIC.into(), placement, config }).ok();
     (broker, Client::to(&address))
-}
-
-/// A `klog` process that is killed on drop, together with any brokers that it has started.
-pub struct Process {
-    pub child: Supervised,
-    /// The lines of its standard output.
-    lines: Receiver<String>,
-    /// Whether this is `klog cluster`, whose children are brokers.
-    is_cluster: bool,
-}
-
-impl Process {
-    /// Runs `klog` in `dir`, with the test's own standard error.
-    pub fn start(dir: &Path, arguments: &[&str]) -> Self {
-        Self::logging(dir, arguments, Stdio::inherit())
-    }
-
-    /// Runs `klog` in `dir`, and sends its log to `stderr`.
-    pub fn logging(dir: &Path, arguments: &[&str], stderr: Stdio) -> Self {
-        Self::of(env!("CARGO_BIN_EXE_klog").as_ref(), dir, arguments, stderr)
-    }
-
-    /// Runs any program in `dir`, such as an older `klog` or a shell that starts one.
-    pub fn of(program: &Path, dir: &Path, arguments: &[&str], stderr: Stdio) -> Self {
-        let mut command = Command::new(program);
-        command.args(arguments).current_dir(dir).stdout(Stdio::piped()).stderr(stderr);
-        let mut child = Supervised::spawn(&mut command).unwrap();
-        let lines = child.take_lines();
-        Self { child, lines, is_cluster: arguments[0] == "cluster" }
-    }
-
-    /// Waits until this broker serves, and returns the address of its last listener.
-    pub fn address(&mut self) -> String {
-        self.line("serves").rsplit([' ', ',']).next().unwrap().to_owned()
-    }
-
-    /// Waits until this broker serves, and connects to it.
-    pub fn client(&mut self) -> Client {
-        Client::to(&self.address())
-    }
-
-    /// Waits for the next line of standard output that contains `part`.
-    pub fn line(&mut self, part: &str) -> String {
-        let mut lines = std::iter::from_fn(|| self.lines.recv_timeout(PATIENCE).ok());
-        lines.find(|line| line.contains(part)).unwrap_or_else(|| panic!("no line has {part:?}"))
-    }
-
-    /// Sends Ctrl-C, and returns the exit code.
-    pub fn interrupt(mut self) -> Option<i32> {
-        signal(self.child.id(), Signal::INT);
-        self.wait()
-    }
-
-    /// Kills the process without a clean shutdown, as a crash would.
-    pub fn kill(self) {
-        drop(self);
-    }
-
-    /// Waits for the process to exit, and returns the exit code.
-    pub fn wait(&mut self) -> Option<i32> {
-        eventually("the process exits", || self.child.try_wait().unwrap()).code()
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // Kill the cluster's brokers first. Otherwise they would still be shutting down when the
-        // test deletes their folders, and a paused broker might never exit.
-        if self.is_cluster && matches!(self.child.try_wait(), Ok(None)) {
-            kill_children(&self.child);
-        }
-    }
-}
-
-/// Pauses `parent`, so that it neither starts nor reaps a child meanwhile, and kills its children.
-fn kill_children(parent: &Supervised) {
-    parent.signal(Signal::STOP).ok();
-    let Ok(ps) = Command::new("ps").args(["-A", "-o", "pid=", "-o", "ppid="]).output() else {
-        return;
-    };
-
-    // Each line has the pid of a process, and then that of its parent.
-    let suffix = format!(" {}", parent.id());
-    let child = |line: &str| Pid::from_raw(line.strip_suffix(&suffix)?.trim().parse().ok()?);
-    for pid in String::from_utf8_lossy(&ps.stdout).lines().filter_map(child) {
-        kill_process(pid, Signal::KILL).ok();
-    }
-}
-
-pub fn signal(pid: u32, signal: Signal) {
-    kill_process(Pid::from_raw(pid as i32).unwrap(), signal).unwrap();
-}
-
-/// Returns the state that `ps` shows for each thread of a process, or nothing if it is gone.
-pub fn thread_states(pid: u32) -> Vec<char> {
-    // On Linux `ps` shows only the first thread without `-L`. macOS stops all threads at once.
-    let threads = cfg!(target_os = "linux").then_some("-L");
-    let ps =
-        Command::new("ps").args(threads).args(["-o", "stat=", "-p", &pid.to_string()]).output();
-    let states = String::from_utf8(ps.expect("`ps` runs").stdout).unwrap();
-    states.lines().filter_map(|state| state.trim_start().chars().next()).collect()
-}
-
-/// Sends SIGSTOP, and waits until it has reached every thread.
-pub fn suspend(pid: u32) {
-    signal(pid, Signal::STOP);
-    eventually("the process is paused", || {
-        let states = thread_states(pid);
-        assert!(!states.is_empty(), "process {pid} is gone");
-        states.iter().all(|state| *state == 'T').then_some(())
-    });
 }
 
 /// Runs `klog` in `dir`. Returns its exit code, standard output and standard error.

@@ -5,6 +5,7 @@ mod failures;
 mod own_rules;
 mod reductions;
 mod search;
+mod trace_format;
 
 /// The allocator that `check` uses, which makes the tests' searches faster too.
 #[global_allocator]

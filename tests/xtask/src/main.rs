@@ -24,13 +24,6 @@ enum Task {
     /// Write traces/kafka and traces/kafka-core.
     KafkaTraces(kafka_traces::command::Args),
 
-    /// Switch on each mutant of the real code, and report which checks kill it.
-    #[cfg(feature = "mutants")]
-    Mutants(xtask::mutants::command::Args),
-    /// Count the mutants of the real code that the search of replica.rs catches without a model.
-    #[cfg(feature = "mutants")]
-    SearchedMutants,
-
     /// Mutate each rule of the model, and report which check kills each mutant.
     RuleMutants(rule_mutants::command::Args),
     /// Look for false passes among changes that act only above a threshold.
@@ -57,11 +50,6 @@ fn main() -> ExitCode {
         Task::Record(args) => print(record::command::run(&args)),
         Task::Core(args) => during("xtask", || core_set::command::run(&args)),
         Task::KafkaTraces(args) => kafka_traces::command::run(&args),
-
-        #[cfg(feature = "mutants")]
-        Task::Mutants(args) => during("xtask", || xtask::mutants::command::run(&args)),
-        #[cfg(feature = "mutants")]
-        Task::SearchedMutants => xtask::mutants::searched::run(),
 
         Task::RuleMutants(args) => {
             let interrupted = Arc::default();

@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use super::{await_log, launch, reboot, shell};
 use crate::fleet::{CURRENT, Fleet};
 use crate::support::{Client, EXIT_USAGE, eventually, signal, suspend};
-use crate::wait::pause;
+use std::thread::sleep;
 
 /// Writes a record to both brokers, kills the voter, and removes its data folder.
 fn without_its_voter() -> Fleet {
@@ -40,7 +40,7 @@ fn the_voter_waits_for_an_observer_that_is_paused() {
     let observer = fleet.running[&2].child.id();
     suspend(observer);
     launch(&mut fleet, 1);
-    pause(Duration::from_secs(4));
+    sleep(Duration::from_secs(4));
     signal(observer, Signal::CONT);
     recover(&mut fleet);
 }
@@ -54,7 +54,7 @@ fn a_new_cluster_gives_way_to_a_running_observer_unless_it_has_topics() {
         suspend(observer);
         reboot(&fleet, 1);
         launch(&mut fleet, 1);
-        let new_cluster = fleet.running.get_mut(&1).unwrap().client();
+        let new_cluster = Client::to(&fleet.running.get_mut(&1).unwrap().address());
         if has_topics {
             new_cluster.run("topic create other");
         }
@@ -62,7 +62,7 @@ fn a_new_cluster_gives_way_to_a_running_observer_unless_it_has_topics() {
         signal(observer, Signal::CONT);
         await_log(&fleet, 1, "broker 2 runs in cluster");
         if has_topics {
-            pause(Duration::from_secs(1));
+            sleep(Duration::from_secs(1));
             new_cluster.run("topic create another");
             fleet.shut_down(1);
         } else {

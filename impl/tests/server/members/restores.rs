@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::{await_log, launch, log, reboot, shell};
 use crate::fleet::{CURRENT, Fleet};
 use crate::support::{Client, eventually};
-use crate::wait::pause;
+use std::thread::sleep;
 
 const IDLE: &str = "log.retention.check.interval.ms=3600000\nlog.cleaner.backoff.ms=3600000";
 const BUSY: &str = "log.retention.check.interval.ms=20\nlog.cleaner.backoff.ms=20";
@@ -57,7 +57,7 @@ fn records_after_start(fleet: &mut Fleet) -> String {
         (code == 0).then_some(records)
     };
     eventually("a leader", consume);
-    pause(Duration::from_secs(1));
+    sleep(Duration::from_secs(1));
     eventually("a leader", consume)
 }
 
@@ -118,7 +118,7 @@ fn nothing_is_deleted_or_compacted_if_only_the_metadata_goes_back() {
             client.pipe("produce keys --key-separator :", value);
         }
         // The data folder learns every second how far the metadata has come.
-        pause(Duration::from_secs(3));
+        sleep(Duration::from_secs(3));
     });
 
     // As after a rollback to a snapshot, neither the folder nor the machine shows what happened.

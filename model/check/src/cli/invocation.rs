@@ -36,10 +36,14 @@ impl Invocation {
         let built_from = Path::new(env!("CARGO_MANIFEST_DIR"));
         let install_conform = (!is_installed).then(|| match checkout(built_from) {
             Some(root) => {
-                format!("cargo install --locked --path {}", quoted(&root.join("tests/conform")))
+                format!(
+                    "cargo install --locked --path {}",
+                    quoted(&root.join("tests/tools/harness"))
+                )
             }
             None => {
-                "cargo install --locked --path tests/conform    # in a checkout of kaen-log".into()
+                "cargo install --locked --path tests/tools/harness    # in a checkout of kaen-log"
+                    .into()
             }
         });
         Self { check, conform: "conform".into(), install_conform }
@@ -69,7 +73,7 @@ pub fn arguments() -> String {
 /// Returns the workspace root if `package` lies in a checkout.
 fn checkout(package: &Path) -> Option<PathBuf> {
     let root = package.ancestors().nth(2)?;
-    root.join("tests/conform/main.rs").is_file().then(|| root.to_owned())
+    root.join("tests/tools/harness/src/main.rs").is_file().then(|| root.to_owned())
 }
 
 /// Quotes a path for a POSIX shell, if it needs quoting.

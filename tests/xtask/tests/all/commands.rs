@@ -2,7 +2,7 @@
 
 use klog_model::fault::Fault;
 
-use crate::support::{exit, run, unwrapped};
+use klog_support::{exit, run, unwrapped};
 
 #[track_caller]
 fn expect(line: &str, code: i32, words: &str) {

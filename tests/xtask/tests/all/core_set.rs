@@ -11,7 +11,7 @@ use tempfile::{TempDir, tempdir};
 use xtask::core_set::{NAME, classes_of};
 use xtask::graph::Graph;
 
-use crate::support::{committed, exit, run};
+use klog_support::{committed, exit, run};
 
 /// Scenarios that are quick to search. They cover leader changes, lag, sessions, deletion and time.
 const SMALL: [&str; 6] = ["fast-failover", "lag", "fenced", "timeout", "round-behind", "deletion"];

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use crate::support::{CommandResult, exit, files, read, run};
+use klog_support::{CommandResult, exit, files, read, run};
 
 /// Returns the name and the text of each trace that the command writes.
 fn recorded() -> Vec<(String, String)> {

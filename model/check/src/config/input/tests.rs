@@ -25,8 +25,8 @@ use crate::config::groups::{Condition, Flags, Group, Plan, plan};
 use crate::config::settings::{Key, Settings};
 use crate::config::sources::Sources;
 
-const STRIMZI: &str = include_str!("../../../tests/config/strimzi.yaml");
-const COMPOSE: &str = include_str!("../../../tests/config/compose.yaml");
+const STRIMZI: &str = include_str!("../../../tests/check/config/strimzi.yaml");
+const COMPOSE: &str = include_str!("../../../tests/check/config/compose.yaml");
 
 fn file(name: &str, text: &str) -> File {
     File { name: name.to_owned(), text: text.to_owned() }

@@ -2,7 +2,7 @@
 
 use super::*;
 
-const TERRAFORM: &str = include_str!("../../../../tests/config/topics.tf");
+const TERRAFORM: &str = include_str!("../../../../tests/check/config/topics.tf");
 
 #[test]
 fn terraform_resources_are_expanded_with_their_variables() {

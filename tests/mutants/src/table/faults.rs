@@ -1,139 +1,68 @@
-//! The mutants of `klog`. Each reproduces a fault of the model, or a former fault of the broker, as
-//! a text substitution in the real code.
-//!
-//! # Adding a mutant
-//!
-//! Add a row to the matching section below:
-//!
-//! ```text
-//! "fault-name" "replica/leader.rs"
-//!     "text as it is in that file" => "text with the bug";
-//! ```
-//!
-//! * The name is that of the model's fault. Write the bug from the fault's description
-//!   (`check list faults`), not from the model's code. A mutant may have several rows.
-//! * A former fault has a name of its own, which is listed in `mutant::FORMER_FAULTS`.
-//! * So has a bug that only a crash within a step shows, in `mutant::CRASH_BUGS`.
-//! * The original text must occur exactly once in the file, whitespace included. The texts of two
-//!   rows may nest, but not overlap partly.
-//! * A plain replacement is compiled as `if enabled { replacement } else { original }`, so both
-//!   must be expressions or statements.
-//! * A replacement with `$on` (true while the mutant is enabled) or `$was` (the original text) is
-//!   inserted as it is. It must behave like the original while `$on` is false.
-//!
-//! `cargo check -p klog-mutated` reports a row that does not apply.
-//! `cargo run -p xtask --features mutants -- mutants` shows what kills each mutant.
+//! The model's faults, written a second time in the real code. A mutant has its fault's name. Write
+//! it from the fault's description (`check list faults`), and not from the model's code.
 
-/// One row of the table.
-#[derive(Clone, Copy, Debug)]
-pub struct Change {
-    pub mutant: &'static str,
-    /// The file to change, relative to `impl/core/src`, `impl/quorum/src` or `impl/src`.
-    pub file: &'static str,
-    pub was: &'static str,
-    pub becomes: &'static str,
-}
-
-/// The distinct mutant names, in table order.
-pub fn names(changes: &[Change]) -> Vec<&'static str> {
-    let mut names: Vec<&str> = Vec::new();
-    for change in changes {
-        if !names.contains(&change.mutant) {
-            names.push(change.mutant);
-        }
-    }
-    names
-}
-
-/// Defines `CHANGES`, with one [`Change`] for each row. The four strings of a row are the mutant,
-/// the file, the original text and its replacement:
-///
-/// ```text
-/// "stale-log-start" "controller.rs"
-///     "safeguards.had_unclean_election = true;" => "safeguards.had_unclean_election = !$on;";
-/// ```
-///
-/// This row expands to:
-///
-/// ```text
-/// Change {
-///     mutant: "stale-log-start",
-///     file: "controller.rs",
-///     was: "safeguards.had_unclean_election = true;",
-///     becomes: "safeguards.had_unclean_election = !$on;",
-/// }
-/// ```
-macro_rules! rows {
-    ($($mutant:literal $file:literal $was:literal => $becomes:literal;)*) => {
-        pub const CHANGES: &[Change] = &[$(Change {
-            mutant: $mutant,
-            file: $file,
-            was: $was,
-            becomes: $becomes,
-        },)*];
-    };
-}
+use super::Change;
 
 rows! {
     // ---- Divergence and truncation ----
 
-    "truncate-to-hw" "replica/metadata.rs"
+    "truncate-to-hw" "impl/core/src/replica/metadata.rs"
         "self.role = Role::Follower;\n" =>
         "$was let leader = self.registration.as_ref().and_then(|known| known.leader);
         if $on && leader.is_some() && self.log.hw < self.log.leo {
             self.log.truncate(self.log.hw, effects);
         }\n";
-    "truncate-to-hw" "replica/leader.rs"
+    "truncate-to-hw" "impl/core/src/replica/leader.rs"
         "if let Some(last) = fetch.last_fetched_epoch {" =>
         "if let Some(last) = fetch.last_fetched_epoch.filter(|_| !$on) {";
 
-    "truncate-without-leader" "replica/metadata.rs"
+    "truncate-without-leader" "impl/core/src/replica/metadata.rs"
         "self.role = Role::Follower;\n" =>
         "$was let leader = self.registration.as_ref().and_then(|known| known.leader);
         if $on && leader.is_none() && self.log.hw < self.log.leo {
             self.log.truncate(self.log.hw, effects);
         }\n";
 
-    "stale-log-start" "controller.rs"
+    "stale-log-start" "impl/core/src/controller.rs"
         "safeguards.had_unclean_election = true;" => "safeguards.had_unclean_election = !$on;";
 
-    "obey-any-leader" "replica/objection.rs"
+    "obey-any-leader" "impl/core/src/replica/objection.rs"
         "let checks = self.checks?;" => "let checks = self.checks.filter(|_| !$on)?;";
-    "obey-any-leader" "replica/metadata.rs"
+    "obey-any-leader" "impl/core/src/replica/metadata.rs"
         "self.has_lost_its_log()" => "$was && !$on";
-    "obey-any-leader" "controller/recovery.rs"
+    "obey-any-leader" "impl/core/src/controller/recovery.rs"
         "is_empty && self.had_records()" => "$was && !$on";
 
-    "unrecorded-epoch-start" "controller/starts.rs"
+    "unrecorded-epoch-start" "impl/core/src/controller/starts.rs"
         "if let Some(history) = self.history_mut()" => "$was.filter(|_| !$on)";
-    "unrecorded-epoch-start" "controller.rs"
+    "unrecorded-epoch-start" "impl/core/src/controller.rs"
         "pub fn step(&mut self, input: ControllerInput, effects: &mut Vec<ControllerEffect>) {" =>
         "$was
         if let Some(history) = self.history_mut().filter(|_| $on) {
             history.starts = None;
         }";
 
-    "forgotten-epoch-start" "controller/starts.rs"
+    "forgotten-epoch-start" "impl/core/src/controller/starts.rs"
         "horizon.forgettable = committed.map(|(epoch, _)| *epoch);" =>
         "$was
         if $on {
             *horizon = Horizon::new(horizon.kept);
             self.entries.drain(..surplus);
         }";
-    "forgotten-epoch-start" "controller/starts.rs"
+    "forgotten-epoch-start" "impl/core/src/controller/starts.rs"
         "starts.begun < self.unclean_epoch()" => "$was && !$on";
-    "forgotten-epoch-start" "controller/starts.rs"
+    "forgotten-epoch-start" "impl/core/src/controller/starts.rs"
         "forks && horizon.is_some()" => "$was && !$on";
-    "forgotten-epoch-start" "controller/election.rs"
+    "forgotten-epoch-start" "impl/core/src/controller/election.rs"
         "self.horizon().is_some() && is_older" => "$was && !$on";
 
-    "epoch-lookup-exact" "replica/leader.rs"
+    "epoch-lookup-exact" "impl/core/src/replica/leader.rs"
         "log.epochs.end_offset_for_peer(last, log.leo)" =>
         "log.epochs.end_offset_for_peer(last, log.leo).map(|_| {
             let later = log.epochs.entries().iter().find(|entry| entry.0 > last);
             (last, later.map_or(log.leo, |entry| entry.1))
         })";
-    "epoch-lookup-exact" "replica/leader.rs"
+    "epoch-lookup-exact" "impl/core/src/replica/leader.rs"
         "self.log.epochs.end_offset_for_peer(epoch, self.log.leo)" =>
         "$was.map(|right| {
             let later = self.log.epochs.entries().iter().find(|entry| entry.0 > epoch);
@@ -141,38 +70,38 @@ rows! {
             if $on { exact } else { right }
         })";
 
-    "lookup-below-first-undefined" "replica/leader.rs"
+    "lookup-below-first-undefined" "impl/core/src/replica/leader.rs"
         "let Some((epoch, end)) = log.epochs.end_offset_for_peer(last, log.leo) else {" =>
         "let has_epoch = log.epochs.entries().first().is_some_and(|first| first.0 <= last);
         if $on && !has_epoch { return FetchCheck::OutOfRange; }
         $was";
 
-    "no-epoch-entry-without-records" "replica/log_state.rs"
+    "no-epoch-entry-without-records" "impl/core/src/replica/log_state.rs"
         "if self.epochs.assign(epoch, self.leo) == CacheChange::Changed {" =>
         "if !$on && self.epochs.assign(epoch, self.leo) == CacheChange::Changed {";
-    "no-epoch-entry-without-records" "replica/log_state.rs"
+    "no-epoch-entry-without-records" "impl/core/src/replica/log_state.rs"
         "let base = self.leo;\n" =>
         "$was if $on && self.epochs.assign(epoch, base) == CacheChange::Changed {
             self.store_epochs(StoreWhen::BeforeNext, effects);
         }\n";
 
-    "keep-trailing-entry" "replica/log_state.rs"
+    "keep-trailing-entry" "impl/core/src/replica/log_state.rs"
         "if to < self.leo {" =>
         "if $on && to >= self.leo { return; } $was";
 
-    "t5-uses-leader-end" "replica/follower.rs"
+    "t5-uses-leader-end" "impl/core/src/replica/follower.rs"
         "offset.min(own_leo)" =>
         "{
             let has_epoch = own_epochs.entries().iter().any(|entry| entry.0 == epoch);
             if $on && !has_epoch { end.min(own_leo) } else { $was }
         }";
 
-    "forget-last-fetched-epoch" "replica/follower.rs"
+    "forget-last-fetched-epoch" "impl/core/src/replica/follower.rs"
         "match (response.error, response.diverging) {" =>
         "let is_empty = (response.error, response.diverging) == (ErrorCode::None, None)
             && response.batches.is_empty();
         $was";
-    "forget-last-fetched-epoch" "replica/follower.rs"
+    "forget-last-fetched-epoch" "impl/core/src/replica/follower.rs"
         "_ => {}
         }
         self.send_fetch(effects);" =>
@@ -183,39 +112,39 @@ rows! {
         }";
 
     // The file keeps the truncated bytes until the next append.
-    "truncation-not-durable" "storage/log.rs"
+    "truncation-not-durable" "impl/src/storage/log.rs"
         "disk.truncate(&segment.log_name, position)?;
         disk.sync_file(&segment.log_name)?;" =>
         "if !$on || several { $was }";
-    "truncation-not-durable" "storage/log.rs"
+    "truncation-not-durable" "impl/src/storage/log.rs"
         "self.disk.append(&segment.log_name, bytes)?;" =>
         "if $on { self.disk.truncate(&segment.log_name, segment.bytes)?; } $was";
 
-    "stale-checkpoint" "storage/log.rs"
+    "stale-checkpoint" "impl/src/storage/log.rs"
         "if to < self.checkpointed_end" => "$was && !$on";
-    "stale-checkpoint" "storage/data.rs"
+    "stale-checkpoint" "impl/src/storage/data.rs"
         "self.checkpoint(logs)?;\n        for disk" =>
         "if !$on { self.checkpoint(logs)?; } for disk";
 
-    "elect-past-emptied-log" "controller/former.rs"
+    "elect-past-emptied-log" "impl/core/src/controller/former.rs"
         "let doubts_longer = self.safeguards.is_some()" => "$was && !$on";
 
-    "flush-result-without-epoch" "storage/log.rs"
+    "flush-result-without-epoch" "impl/src/storage/log.rs"
         "self.flushes.iter_mut().for_each(|flush| flush.1 = flush.1.min(self.leo));" =>
         "if !$on { $was }";
 
-    "start-over-out-of-range" "replica/follower.rs"
+    "start-over-out-of-range" "impl/core/src/replica/follower.rs"
         "ends_before_start || is_empty_above_start" => "$on || $was";
 
-    "stay-out-of-range" "replica/follower.rs"
+    "stay-out-of-range" "impl/core/src/replica/follower.rs"
         "let Some(start) = leader_start" => "$was.filter(|_| !$on)";
 
-    "delete-past-hw" "replica/log_state.rs"
+    "delete-past-hw" "impl/core/src/replica/log_state.rs"
         "to > self.hw" => "to > self.leo";
 
     // The follower adopts the leader's high watermark and then truncates, in one step. A test sees
     // only the final high watermark, which the truncation has capped at the new LEO.
-    "hw-before-truncation" "replica/follower.rs"
+    "hw-before-truncation" "impl/core/src/replica/follower.rs"
         "(ErrorCode::None, Some(diverging)) => self.reconcile(diverging, effects)," =>
         "(ErrorCode::None, Some(diverging)) => {
             let leader_hw = response.hw.unwrap_or(self.log.start).min(self.log.leo);
@@ -225,19 +154,19 @@ rows! {
 
     // ---- Fencing by leader epoch and broker epoch ----
 
-    "unfenced-fetch" "replica/leader.rs"
+    "unfenced-fetch" "impl/core/src/replica/leader.rs"
         "check_epoch(current_epoch, local)" => "$was.filter(|_| !$on)";
 
-    "unfenced-fetch-reply" "replica/follower.rs"
+    "unfenced-fetch-reply" "impl/core/src/replica/follower.rs"
         "&& partition.leader == Some(from)
             && request.current_epoch == Some(partition.leader_epoch)" =>
         "&& ($on || partition.leader == Some(from)
             && request.current_epoch == Some(partition.leader_epoch))";
 
-    "unfenced-fetch-reply" "replica/follower.rs"
+    "unfenced-fetch-reply" "impl/core/src/replica/follower.rs"
         "first.epoch >= newest" => "($on || first.epoch >= newest)";
 
-    "unfenced-truncation" "replica/follower.rs"
+    "unfenced-truncation" "impl/core/src/replica/follower.rs"
         "let Some(epoch) = self.epoch_if_current(from, request) else {" =>
         "let truncates = $on && self.role == Role::Follower && request.offset == self.log.leo;
         if let (true, ErrorCode::None, Some(diverging)) =
@@ -248,10 +177,10 @@ rows! {
         }
         $was";
 
-    "append-higher-epoch-from-reply" "replica/follower.rs"
+    "append-higher-epoch-from-reply" "impl/core/src/replica/follower.rs"
         "batch.epoch > epoch" => "!$on && $was";
 
-    "skip-reconcile-same-leader" "replica/metadata.rs"
+    "skip-reconcile-same-leader" "impl/core/src/replica/metadata.rs"
         "let (known, isr) = split(image);
         let epoch" =>
         "if let (true, Role::Follower, Some(known)) = ($on, &self.role, &mut self.registration)
@@ -263,10 +192,10 @@ rows! {
         }
         $was";
 
-    "diverging-fetch-counts-as-ack" "replica/leader.rs"
+    "diverging-fetch-counts-as-ack" "impl/core/src/replica/leader.rs"
         "if is_readable" => "if (is_readable || $on && diverging.is_some())";
 
-    "out-of-range-counts-as-ack" "replica/leader.rs"
+    "out-of-range-counts-as-ack" "impl/core/src/replica/leader.rs"
         "let is_readable =" =>
         "if let (true, FetchPass::Arrival(now_ms), Some(follower)) =
             ($on && error == ErrorCode::OffsetOutOfRange, pass, fetch.replica_id)
@@ -275,14 +204,14 @@ rows! {
         }
         $was";
 
-    "refused-fetch-counts-as-ack" "replica/leader.rs"
+    "refused-fetch-counts-as-ack" "impl/core/src/replica/leader.rs"
         "effects.push(fetch_error(request, error));" =>
         "if let (true, FetchPass::Arrival(now_ms), Some(follower)) = ($on, pass, fetch.replica_id) {
             self.update_follower_progress(now_ms, follower, &fetch, effects);
         }
         $was";
 
-    "failed-read-updates-progress" "replica/leader.rs"
+    "failed-read-updates-progress" "impl/core/src/replica/leader.rs"
         "let (error, diverging) = match self.check_fetch(&fetch) {" =>
         "let fails = $on && !matches!(self.check_fetch(&fetch), FetchCheck::Readable);
         if let (true, Role::Leader(leader), Some(id)) = (fails, &mut self.role, fetch.replica_id)
@@ -292,10 +221,10 @@ rows! {
         }
         $was";
 
-    "no-broker-epoch-fence-on-progress" "replica/leader.rs"
+    "no-broker-epoch-fence-on-progress" "impl/core/src/replica/leader.rs"
         "if self.has_stale_broker_epoch(" => "if !$on && self.has_stale_broker_epoch(";
 
-    "keep-follower-leo-on-re-election" "replica/metadata.rs"
+    "keep-follower-leo-on-re-election" "impl/core/src/replica/metadata.rs"
         "let isr = IsrState::new(self.id, replicas, isr, now_ms);" =>
         "let mut isr = IsrState::new(self.id, replicas, isr, now_ms);
         if let (true, Role::Leader(before)) = ($on, &self.role) {
@@ -304,7 +233,7 @@ rows! {
                 *progress = known.unwrap_or(*progress);
             }
         }";
-    "keep-progress-of-non-isr" "replica/metadata.rs"
+    "keep-progress-of-non-isr" "impl/core/src/replica/metadata.rs"
         "self.role = Role::Leader(Leader::new(self.log.leo, isr));" =>
         "let mut isr = isr;
         if let (true, Role::Leader(before)) = ($on, &self.role) {
@@ -318,37 +247,37 @@ rows! {
 
     // ---- ISR membership and AlterPartition ----
 
-    "isr-instead-of-maximal-isr-expand" "replica/isr.rs"
+    "isr-instead-of-maximal-isr-expand" "impl/core/src/replica/isr.rs"
         "if let Self::Pending { proposal, .. } = self {" =>
         "if let (false, Self::Pending { proposal, .. }) = ($on, self) {";
 
-    "isr-instead-of-maximal-isr-shrink" "replica/isr.rs"
+    "isr-instead-of-maximal-isr-shrink" "impl/core/src/replica/isr.rs"
         "let mut all = self.committed().clone();" =>
         "$was if $on && matches!(self, Self::Pending { .. }) { all.clear(); }";
 
-    "equal-partition-epoch-cancels-pending" "replica/metadata.rs"
+    "equal-partition-epoch-cancels-pending" "impl/core/src/replica/metadata.rs"
         "if image.partition_epoch <= known.partition_epoch" =>
         "if image.partition_epoch < known.partition_epoch
             || !$on && image.partition_epoch == known.partition_epoch";
 
-    "join-isr-at-hw-only" "replica/isr.rs"
+    "join-isr-at-hw-only" "impl/core/src/replica/isr.rs"
         "leo >= floor.epoch_start" => "($on || leo >= floor.epoch_start)";
 
-    "join-isr-by-lag-time-only" "replica/isr.rs"
+    "join-isr-by-lag-time-only" "impl/core/src/replica/isr.rs"
         "!has_reached_floor" => "!$on && $was";
 
-    "join-isr-while-fenced" "replica/isr.rs"
+    "join-isr-while-fenced" "impl/core/src/replica/isr.rs"
         "broker.state == BrokerState::Active" => "($on || $was)";
-    "join-isr-while-fenced" "controller.rs"
+    "join-isr-while-fenced" "impl/core/src/controller.rs"
         "b.state == BrokerState::Active &&" => "($on || b.state == BrokerState::Active) &&";
 
     // The leader reads the follower's LEO before the new incarnation's fetch arrives, and the
     // follower's broker epoch afterwards.
-    "eligibility-in-two-reads" "replica/leader.rs"
+    "eligibility-in-two-reads" "impl/core/src/replica/leader.rs"
         "let change = leader.isr.observe(" =>
         "let read = leader.isr.followers.get(&follower).copied();
         $was";
-    "eligibility-in-two-reads" "replica/leader.rs"
+    "eligibility-in-two-reads" "impl/core/src/replica/leader.rs"
         "leader.isr.expand_isr(follower, &self.brokers, floor)" =>
         "{
             let mut isr = leader.isr.clone();
@@ -360,27 +289,27 @@ rows! {
             isr.expand_isr(follower, &self.brokers, floor)
         }";
 
-    "join-isr-before-forgetting" "replica/leader.rs"
+    "join-isr-before-forgetting" "impl/core/src/replica/leader.rs"
         "if fetch.log_start >= self.log.start" =>
         "if ($on || fetch.log_start >= self.log.start)";
-    "join-isr-before-forgetting" "replica/follower.rs"
+    "join-isr-before-forgetting" "impl/core/src/replica/follower.rs"
         "end != self.log.hw" => "!$on && $was";
-    "join-isr-before-forgetting" "replica/follower.rs"
+    "join-isr-before-forgetting" "impl/core/src/replica/follower.rs"
         "self.log.is_empty() && to < self.log.start" => "!$on && $was";
-    "join-isr-before-forgetting" "replica/follower.rs"
+    "join-isr-before-forgetting" "impl/core/src/replica/follower.rs"
         "self.log.is_empty() && start < self.log.leo" => "!$on && $was";
 
-    "stale-broker-epoch-rejoins" "controller.rs"
+    "stale-broker-epoch-rejoins" "impl/core/src/controller.rs"
         "epoch.is_none_or(|epoch| epoch == b.epoch)" => "true";
 
-    "alter-partition-unchecked-partition-epoch" "controller.rs"
+    "alter-partition-unchecked-partition-epoch" "impl/core/src/controller.rs"
         "request.partition_epoch >= current.partition_epoch" => "true";
 
-    "slot-freed-by-metadata" "replica/leader.rs"
+    "slot-freed-by-metadata" "impl/core/src/replica/leader.rs"
         "new_isr: &BTreeSet<BrokerId>, effects: &mut Vec<ReplicaEffect>) {
         if" => "$was !$on &&";
 
-    "proposal-replaced-while-open" "replica/isr.rs"
+    "proposal-replaced-while-open" "impl/core/src/replica/isr.rs"
         "let Membership::Committed { isr } = &self.membership else {
             return None;
         };
@@ -391,32 +320,32 @@ rows! {
         }
         let progress";
 
-    "revert-on-unknown-outcome" "replica/leader.rs"
+    "revert-on-unknown-outcome" "impl/core/src/replica/leader.rs"
         "AlterPartitionResponse::Refused(ErrorCode::IneligibleReplica) => std::mem::take(isr)," =>
         "$was
         AlterPartitionResponse::Refused(error) if $on && is_ambiguous(error) => {
             std::mem::take(isr)
         }";
 
-    "revert-on-lost-answer" "replica/leader.rs"
+    "revert-on-lost-answer" "impl/core/src/replica/leader.rs"
         "AlterPartitionResponse::Refused(_) | AlterPartitionResponse::Lost => return," =>
         "AlterPartitionResponse::Lost if $on => std::mem::take(isr),
         $was";
 
-    "reply-matched-by-nothing" "replica/leader.rs"
+    "reply-matched-by-nothing" "impl/core/src/replica/leader.rs"
         "if proposal != request {" => "if !$on && proposal != request {";
 
-    "refusal-without-epoch" "controller.rs"
+    "refusal-without-epoch" "impl/core/src/controller.rs"
         "if error == ErrorCode::IneligibleReplica {" =>
         "if !$on && error == ErrorCode::IneligibleReplica {";
 
-    "newer-proposal-is-invalid" "controller.rs"
+    "newer-proposal-is-invalid" "impl/core/src/controller.rs"
         "request.leader_epoch <= current.leader_epoch" => "true";
-    "newer-proposal-is-invalid" "controller.rs"
+    "newer-proposal-is-invalid" "impl/core/src/controller.rs"
         "request.partition_epoch <= current.partition_epoch" => "true";
 
     // A replaced controller fails to commit its change and resigns, but responds anyway.
-    "accepted-before-committed" "node/controller.rs"
+    "accepted-before-committed" "impl/src/node/controller.rs"
         "::Resigned;" =>
         "$was
         if $on && let Some(ControllerEffect::AnswerAlterPartition { answer, .. }) = effects.last()
@@ -424,12 +353,12 @@ rows! {
         {
             return Some(answer.clone());
         }";
-    "accepted-before-committed" "server/session.rs"
+    "accepted-before-committed" "impl/src/server/session.rs"
         "let mut all = Vec::new();" =>
         "$was
         let leads = shared.quorum.leader() == Some(shared.settings.node_id.0 as u64);
         let accepting = ($on && leads).then(|| shared.metadata());";
-    "accepted-before-committed" "server/session.rs"
+    "accepted-before-committed" "impl/src/server/session.rs"
         "_ => vec![AlterPartitionResponse::Lost; all.len()]," =>
         "_ if accepting.is_some() => {
             let mut own = (*accepting.unwrap()).clone();
@@ -441,7 +370,7 @@ rows! {
             sent.map(|it| it.unwrap_or(AlterPartitionResponse::Lost)).collect()
         }
         $was";
-    "refused-before-committed" "node/controller.rs"
+    "refused-before-committed" "impl/src/node/controller.rs"
         "::Resigned;" =>
         "$was
         if $on && let Some(ControllerEffect::AnswerAlterPartition { answer, .. }) = effects.last()
@@ -449,12 +378,12 @@ rows! {
         {
             return Some(answer.clone());
         }";
-    "refused-before-committed" "server/session.rs"
+    "refused-before-committed" "impl/src/server/session.rs"
         "let mut all = Vec::new();" =>
         "$was
         let leads = shared.quorum.leader() == Some(shared.settings.node_id.0 as u64);
         let refusing = ($on && leads).then(|| shared.metadata());";
-    "refused-before-committed" "server/session.rs"
+    "refused-before-committed" "impl/src/server/session.rs"
         "_ => vec![AlterPartitionResponse::Lost; all.len()]," =>
         "_ if refusing.is_some() => {
             let mut own = (*refusing.unwrap()).clone();
@@ -467,7 +396,7 @@ rows! {
         }
         $was";
 
-    "resend-with-fresh-broker-epochs" "replica/leader.rs"
+    "resend-with-fresh-broker-epochs" "impl/core/src/replica/leader.rs"
         "fn resend_proposal(&mut self, effects: &mut Vec<ReplicaEffect>) {" =>
         "$was
         if let (true, Role::Leader(leader)) = ($on && self.in_flight.is_none(), &mut self.role) {
@@ -482,43 +411,43 @@ rows! {
 
     // ---- High watermark ----
 
-    "hw-under-min-isr" "replica/leader.rs"
+    "hw-under-min-isr" "impl/core/src/replica/leader.rs"
         "if committed_isr < min_isr as usize {" => "if !$on && committed_isr < min_isr as usize {";
 
-    "min-isr-of-maximal-isr" "replica/leader.rs"
+    "min-isr-of-maximal-isr" "impl/core/src/replica/leader.rs"
         "leader.isr.membership.committed().len()" => "leader.isr.membership.maximal().len()";
 
-    "checkpoint-past-log-end" "replica/log_state.rs"
+    "checkpoint-past-log-end" "impl/core/src/replica/log_state.rs"
         "hw_checkpoint.unwrap_or(start).clamp(start, leo)" =>
         "hw_checkpoint.unwrap_or(start).max(start)";
-    "checkpoint-past-log-end" "storage/data/folder.rs"
+    "checkpoint-past-log-end" "impl/src/storage/data/folder.rs"
         "known.clamp(log.start(), log.leo())" => "known.max(log.start())";
-    "checkpoint-past-log-end" "storage/data.rs"
+    "checkpoint-past-log-end" "impl/src/storage/data.rs"
         "|opened| (&mut opened.log, opened.high_watermark)" =>
         "|opened| {
             let end = if $on { opened.log.leo() } else { opened.high_watermark };
             (&mut opened.log, opened.high_watermark.min(end))
         }";
 
-    "hw-goes-back" "replica/leader.rs"
+    "hw-goes-back" "impl/core/src/replica/leader.rs"
         "self.log.hw.max(hw)" => "hw";
 
-    "new-leader-raises-hw-to-leo" "replica/metadata.rs"
+    "new-leader-raises-hw-to-leo" "impl/core/src/replica/metadata.rs"
         "self.log.begin_epoch(epoch, effects);" =>
         "$was if $on { self.log.hw = self.log.leo; }";
 
-    "hw-over-all-replicas" "replica/isr.rs"
+    "hw-over-all-replicas" "impl/core/src/replica/isr.rs"
         "counted.remove(&self.leader);" =>
         "if $on { counted.extend(self.followers.keys()); } $was";
 
-    "no-hw-update-on-isr-confirm" "replica/leader.rs"
+    "no-hw-update-on-isr-confirm" "impl/core/src/replica/leader.rs"
         "let committed = match response {" =>
         "let is_accepted = matches!(response, AlterPartitionResponse::Accepted { .. });
         $was";
-    "no-hw-update-on-isr-confirm" "replica/leader.rs"
+    "no-hw-update-on-isr-confirm" "impl/core/src/replica/leader.rs"
         "leader.isr.membership = Membership::Committed { isr: committed };" =>
         "$was if $on && is_accepted { return; }";
-    "no-hw-after-revert" "replica/leader.rs"
+    "no-hw-after-revert" "impl/core/src/replica/leader.rs"
         "leader.isr.membership = Membership::Committed { isr: committed };
         self.recompute_hw(now_ms);" =>
         "if $on && !is_accepted {
@@ -527,9 +456,9 @@ rows! {
         }
         $was";
 
-    "no-hw-on-eligibility-change" "replica/metadata.rs"
+    "no-hw-on-eligibility-change" "impl/core/src/replica/metadata.rs"
         "PartitionUpdate::Ignored => {}" => "PartitionUpdate::Ignored if $on => return, $was";
-    "no-hw-on-eligibility-change" "replica/leader.rs"
+    "no-hw-on-eligibility-change" "impl/core/src/replica/leader.rs"
         "self.propose(&isr, effects);
         }
         self.recompute_hw(now_ms);" =>
@@ -537,35 +466,35 @@ rows! {
         }
         if !$on { self.recompute_hw(now_ms); }";
 
-    "wait-for-ineligible-follower" "replica/isr.rs"
+    "wait-for-ineligible-follower" "impl/core/src/replica/isr.rs"
         "&& is_eligible(progress, brokers.get(id));" =>
         "&& ($on || is_eligible(progress, brokers.get(id)));";
 
-    "clock-regression-counts-as-fresh" "replica/isr.rs"
+    "clock-regression-counts-as-fresh" "impl/core/src/replica/isr.rs"
         "(cutoff..=now_ms).contains(&stamp)" => "stamp >= cutoff";
-    "clock-regression-counts-as-fresh" "replica/isr.rs"
+    "clock-regression-counts-as-fresh" "impl/core/src/replica/isr.rs"
         "self.last_fetch_ms = self.last_fetch_ms.filter(|&stamp| stamp <= now_ms);
         self.last_caught_up_ms = self.last_caught_up_ms.filter(|&stamp| stamp <= now_ms);" =>
         "if !$on { $was }";
 
     // ---- Responses to producers and consumers ----
 
-    "acknowledge-on-append" "replica/leader.rs"
+    "acknowledge-on-append" "impl/core/src/replica/leader.rs"
         "match acks {" => "match (if $on && acks == -1 { 1 } else { acks }) {";
 
     // Only a leader stores delayed produces, so the next three mutants need a place for them while
     // the replica has another role. It is empty unless one of them is enabled.
-    "waiters-survive-lost-leadership" "replica.rs"
-        "pub struct Replica {" => "$was pub(crate) kept: leader::DelayedProduces,";
-    "waiters-survive-lost-leadership" "replica.rs"
+    "waiters-survive-lost-leadership" "impl/core/src/replica.rs"
+        "pub struct Replica {" => "$was pub kept: leader::DelayedProduces,";
+    "waiters-survive-lost-leadership" "impl/core/src/replica.rs"
         "doubts_log_start: false," => "$was kept: BTreeMap::new(),";
-    "waiters-survive-lost-leadership" "replica.rs"
+    "waiters-survive-lost-leadership" "impl/core/src/replica.rs"
         "ref in_flight," => "$was kept: _,";
-    "waiters-survive-lost-leadership" "replica/metadata.rs"
+    "waiters-survive-lost-leadership" "impl/core/src/replica/metadata.rs"
         "Leader::new(self.log.leo, isr)" =>
         "Leader { waiting: std::mem::take(&mut self.kept), ..$was }";
 
-    "waiters-survive-lost-leadership" "replica/metadata.rs"
+    "waiters-survive-lost-leadership" "impl/core/src/replica/metadata.rs"
         "self.registration = Some(known);
         if self.role == Role::Failed {" =>
         "if let (true, Role::Leader(before)) = ($on, &mut self.role) {
@@ -573,20 +502,20 @@ rows! {
         }
         $was";
 
-    "re-election-continues-leadership" "replica/metadata.rs"
+    "re-election-continues-leadership" "impl/core/src/replica/metadata.rs"
         "self.fail_produces(ErrorCode::NotLeaderOrFollower, effects);" =>
         "if let (true, Role::Leader(before)) = ($on && leads, &mut self.role) {
             self.kept.append(&mut before.waiting);
         }
         $was";
 
-    "acknowledge-by-follower-hw" "replica/metadata.rs"
+    "acknowledge-by-follower-hw" "impl/core/src/replica/metadata.rs"
         "let replicas = known.replicas.clone();" =>
         "$was
         if let (true, Role::Leader(before)) = ($on, &mut self.role) {
             self.kept.append(&mut before.waiting);
         }";
-    "acknowledge-by-follower-hw" "replica/leader.rs"
+    "acknowledge-by-follower-hw" "impl/core/src/replica/leader.rs"
         "pub(super) fn complete_produces(&mut self, effects: &mut Vec<ReplicaEffect>) {" =>
         "$was
         let hw = self.log.hw;
@@ -600,11 +529,11 @@ rows! {
             }));
             !is_due
         });";
-    "acknowledge-by-follower-hw" "server/steps/hosted.rs"
+    "acknowledge-by-follower-hw" "impl/src/server/steps/hosted.rs"
         "leader.is_some_and(|leader| leader.waiting.values().any(|it| it.required <= hw))" =>
         "$was || $on && self.replica().kept.values().any(|delayed| delayed.required <= hw)";
 
-    "check-min-isr-not-before-append" "replica/leader.rs"
+    "check-min-isr-not-before-append" "impl/core/src/replica/leader.rs"
         "effects.push(produce_error(request, error));" =>
         "if let (true, Some(partition)) =
             ($on && error == ErrorCode::NotEnoughReplicas, &self.registration)
@@ -613,52 +542,52 @@ rows! {
         }
         $was";
 
-    "serve-consumer-past-hw" "replica/leader.rs"
+    "serve-consumer-past-hw" "impl/core/src/replica/leader.rs"
         "Isolation::HighWatermark => self.log.hw," =>
         "Isolation::HighWatermark => if $on { self.log.leo } else { self.log.hw },";
 
-    "end-offset-below-epoch-start" "replica/leader.rs"
+    "end-offset-below-epoch-start" "impl/core/src/replica/leader.rs"
         "log.hw < leader.epoch_start" => "!$on && log.hw < leader.epoch_start";
-    "coordinator-loads-to-hw" "replica/leader.rs"
+    "coordinator-loads-to-hw" "impl/core/src/replica/leader.rs"
         "self.log.hw == self.log.leo" => "($on || $was)";
-    "retry-appended-again" "partition/producers.rs"
+    "retry-appended-again" "impl/src/partition/producers.rs"
         "Ok(Some(first.offsets.clone()))" => "Ok(None)";
-    "retry-acknowledged-at-once" "replica/leader.rs"
+    "retry-acknowledged-at-once" "impl/core/src/replica/leader.rs"
         "leader.waiting.insert(retry.request, delayed);" =>
         "effects.push(ReplicaEffect::AnswerProduce {
             request: retry.request,
             error: ErrorCode::None,
             base_offset: Some(base),
         });";
-    "sequence-gap-accepted" "partition/producers.rs"
+    "sequence-gap-accepted" "impl/src/partition/producers.rs"
         "new.sequences.0 == expected" => "$was || $on && new.sequences.0 > expected";
 
     // Not a bug: disables the invariant checks, to show what another mutant goes on to do.
-    "unwatched" "replica.rs"
+    "unwatched" "impl/core/src/replica.rs"
         "fn assert_invariants(&self) {" => "$was if $on { return; }";
-    "unwatched" "replica.rs"
+    "unwatched" "impl/core/src/replica.rs"
         "fn assert_delayed(&self, requests: impl RangeBounds<RequestId>) {"
         => "$was if $on { return; }";
-    "unwatched" "controller.rs"
+    "unwatched" "impl/core/src/controller.rs"
         "fn assert_invariants(&self) {" => "$was if $on { return; }";
 
     // ---- Controller: elections, ELR and registration ----
 
-    "elect-outside-isr" "controller.rs"
+    "elect-outside-isr" "impl/core/src/controller.rs"
         "candidates.contains(id) && is_active(id)" => "is_active(id)";
     // Such an election is announced as unclean.
-    "elect-outside-isr" "controller.rs"
+    "elect-outside-isr" "impl/core/src/controller.rs"
         "elr.remove(&leader);" =>
         "if let Some(safeguards) = self.safeguards.as_mut().filter(|_| $on) {
             safeguards.had_unclean_election |= !elr.contains(&leader);
         }
         $was";
 
-    "unclean-counts-as-clean" "controller.rs"
+    "unclean-counts-as-clean" "impl/core/src/controller.rs"
         "let clean = clean_shutdown == Some(old.epoch);" =>
         "let clean = $on || clean_shutdown == Some(old.epoch);";
 
-    "resume-epoch-after-restart" "controller.rs"
+    "resume-epoch-after-restart" "impl/core/src/controller.rs"
         "if old.state != BrokerState::Fenced {
                 return" =>
         "if $on && old.state != BrokerState::Fenced {
@@ -670,43 +599,43 @@ rows! {
             $was";
     // Without this row, a restarted broker would end its old session before it registers, and the
     // mutation above would never run.
-    "resume-epoch-after-restart" "server/session.rs"
+    "resume-epoch-after-restart" "impl/src/server/session.rs"
         "old.filter(|old| old.state != BrokerState::Fenced)" => "None";
 
-    "no-epoch-bump-on-unclean-restart" "controller.rs"
+    "no-epoch-bump-on-unclean-restart" "impl/core/src/controller.rs"
         "self.partition.last_leader = self.last_known_leader(leader);" =>
         "let led_last = self.partition.last_leader;
         $was";
-    "no-epoch-bump-on-unclean-restart" "controller.rs"
+    "no-epoch-bump-on-unclean-restart" "impl/core/src/controller.rs"
         "if leader != old" =>
         "if leader != old && !($on && leader.is_some() && leader == led_last)";
-    "no-epoch-bump-on-unclean-restart" "replica/metadata.rs"
+    "no-epoch-bump-on-unclean-restart" "impl/core/src/replica/metadata.rs"
         "image.leader_epoch == last && leads" => "!$on && $was";
 
-    "last-replica-standing-without-elr" "controller.rs"
+    "last-replica-standing-without-elr" "impl/core/src/controller.rs"
         "if self.elr == Elr::Off || isr.len() >= self.min_isr() {" =>
         "if $on || self.elr == Elr::Off || isr.len() >= self.min_isr() {";
-    "last-replica-standing-without-elr" "controller.rs"
+    "last-replica-standing-without-elr" "impl/core/src/controller.rs"
         "if isr.is_empty() && self.elr == Elr::Off {" =>
         "if isr.is_empty() && $on { isr.clone_from(&self.partition.isr); }
         $was";
 
-    "isr-written-empty" "controller.rs"
+    "isr-written-empty" "impl/core/src/controller.rs"
         "isr.clone_from(&self.partition.isr);" => "if !$on { $was }";
 
-    "elect-inactive-last-leader" "controller.rs"
+    "elect-inactive-last-leader" "impl/core/src/controller.rs"
         "no_candidates && is_active(id)" => "no_candidates && ($on || is_active(id))";
-    "elect-inactive-last-leader" "controller.rs"
+    "elect-inactive-last-leader" "impl/core/src/controller.rs"
         "!self.waits_for_logs()" => "true";
 
-    "elect-last-known-leader" "controller/recovery.rs"
+    "elect-last-known-leader" "impl/core/src/controller/recovery.rs"
         "self.recovery.is_some() &&" => "!$on && self.recovery.is_some() &&";
 
-    "await-only-last-known-elr" "controller/recovery.rs"
+    "await-only-last-known-elr" "impl/core/src/controller/recovery.rs"
         "self.unreported().is_empty()" =>
         "self.recovery.iter().all(|it| it.members.iter().all(|id| it.reports.contains_key(id)))";
 
-    "elect-highest-epoch" "controller/former.rs"
+    "elect-highest-epoch" "impl/core/src/controller/former.rs"
         "let last_leader =" =>
         "if $on {
             let newest = self.reported().min_by_key(|log| Reverse((log.last_epoch(), log.leo)))?;
@@ -714,21 +643,21 @@ rows! {
         }
         $was";
 
-    "elect-longest-log" "controller/former.rs"
+    "elect-longest-log" "impl/core/src/controller/former.rs"
         "let (known, mut longer)" =>
         "if $on { return Some((self.reported().min_by_key(|log| Reverse(log.leo))?.broker, true)); }
         $was";
 
-    "elect-within-last-known-elr" "controller/former.rs"
+    "elect-within-last-known-elr" "impl/core/src/controller/former.rs"
         "log.leo > base.leo" => "false";
 
-    "elr-kept-on-min-isr-change" "controller.rs"
+    "elr-kept-on-min-isr-change" "impl/core/src/controller.rs"
         "self.partition.elr.clear();" => "if !$on { $was }";
 
-    "elr-cleared-without-leader" "controller.rs"
+    "elr-cleared-without-leader" "impl/core/src/controller.rs"
         "self.partition.leader.is_some() || self.safeguards.is_none()" => "$was || $on";
 
-    "min-isr-change-without-epoch" "controller.rs"
+    "min-isr-change-without-epoch" "impl/core/src/controller.rs"
         "if self.partition.leader.is_some() || self.safeguards.is_none() {
             self.partition.elr.clear();
         }
@@ -739,38 +668,38 @@ rows! {
 
     // ---- Reassignment ----
 
-    "replacement-drops-added-replicas" "controller/reassignment.rs"
+    "replacement-drops-added-replicas" "impl/core/src/controller/reassignment.rs"
         "adding.extend(" =>
         "let mut present = present;
         if $on { present.retain(|id| !adding.remove(id)); }
         $was";
 
-    "removal-without-leader-epoch" "controller.rs"
+    "removal-without-leader-epoch" "impl/core/src/controller.rs"
         "|| drops {" => "|| drops && !$on {";
 
-    "reassignment-without-flush" "controller.rs"
+    "reassignment-without-flush" "impl/core/src/controller.rs"
         "if self.safeguards.is_none() ||" => "$was $on ||";
 
-    "reassignment-without-flush" "controller/reassignment.rs"
+    "reassignment-without-flush" "impl/core/src/controller/reassignment.rs"
         "None if self.safeguards.is_some()" => "$was && !$on";
 
-    "reassignment-without-flush" "controller/reassignment.rs"
+    "reassignment-without-flush" "impl/core/src/controller/reassignment.rs"
         "if self.safeguards.is_none() ||" => "$was $on ||";
 
-    "complete-without-whole-target" "controller/reassignment.rs"
+    "complete-without-whole-target" "impl/core/src/controller/reassignment.rs"
         "isr.contains(id) || removing.contains(id)" =>
         "$was || $on && !self.reassignment.adding.contains(id) && !isr.is_subset(removing)
             && self.reassignment.adding.len() >= removing.len()";
 
     // ---- Behaviour observed in Kafka 4.4 that klog does not share ----
 
-    "no-hw-on-min-isr-change" "replica/metadata.rs"
+    "no-hw-on-min-isr-change" "impl/core/src/replica/metadata.rs"
         "let brokers_changed = self.brokers != brokers;" =>
         "$was
         let new_min = partition.min_isr;
         let old_min = self.registration.as_ref().map_or(new_min, |known| known.min_isr);
         let mut is_late = $on && new_min < old_min;";
-    "hw-before-min-isr-rises" "replica/metadata.rs"
+    "hw-before-min-isr-rises" "impl/core/src/replica/metadata.rs"
         "self.recompute_hw(now_ms);" =>
         "is_late |= $on && new_min > old_min;
         match &mut self.registration {
@@ -782,109 +711,29 @@ rows! {
             _ => { $was }
         }";
 
-    "min-isr-change-forgets-last-leader" "controller.rs"
+    "min-isr-change-forgets-last-leader" "impl/core/src/controller.rs"
         "self.partition.min_isr = min_isr;" =>
         "$was if $on { self.partition.last_leader = None; }";
 
-    "stale-fetch-counts-while-fenced" "replica/leader.rs"
+    "stale-fetch-counts-while-fenced" "impl/core/src/replica/leader.rs"
         "effects.push(fetch_error(request, ErrorCode::NotLeaderOrFollower));
                 return;" =>
         "let state = self.brokers.get(&follower).map(|broker| broker.state);
         if !$on || state != Some(super::io::BrokerState::Fenced) { $was }";
 
-    "answer-hw-before-progress" "replica/leader.rs"
+    "answer-hw-before-progress" "impl/core/src/replica/leader.rs"
         "let (error, diverging) = match" => "let old_hw = $on.then_some(self.log.hw); $was";
-    "answer-hw-before-progress" "replica/leader.rs"
+    "answer-hw-before-progress" "impl/core/src/replica/leader.rs"
         "Some(self.log.hw)" => "old_hw";
 
-    "follower-hw-falls" "replica/follower.rs"
+    "follower-hw-falls" "impl/core/src/replica/follower.rs"
         "self.log.hw.max(leader_hw)" => "self.log.start.max(leader_hw)";
 
-    "fenced-fetcher-stops" "replica/follower.rs"
+    "fenced-fetcher-stops" "impl/core/src/replica/follower.rs"
         "match (response.error, response.diverging) {" =>
         "$was (ErrorCode::FencedLeaderEpoch, _) if $on => return,";
 
-    "unknown-partition-before-metadata" "replica/leader.rs"
+    "unknown-partition-before-metadata" "impl/core/src/replica/leader.rs"
         "let local = self.registration.as_ref().map(|partition| partition.leader_epoch);" =>
         "$was if $on && local.is_none() { return Some(ErrorCode::UnknownTopicOrPartition); }";
-
-    // ---- Bugs that only a crash within a step or its background work shows ----
-
-    "roll-without-marker" "storage/log/roll.rs"
-        "self.disk.create(&marker(closed))?;" => "if !$on { $was }";
-
-    "closing-without-flush" "storage/log/roll.rs"
-        "self.rolled.iter().map(|rolled| Segment::at(rolled.base))" => "$was.filter(|_| !$on)";
-
-    "recovery-point-at-log-end" "storage/log.rs"
-        "recovery_point: self.flushed," =>
-        "recovery_point: if $on { self.leo } else { self.flushed },";
-
-    // ---- Former faults of the broker: each row removes a fix ----
-
-    "log-start-within-a-diverged-batch" "replica/follower.rs"
-        "leader_start == Some(end)" => "false";
-    "log-start-within-a-diverged-batch" "replica/follower.rs"
-        "leader_start == Some(log.leo)" => "false";
-
-    "acknowledged-on-own-disk" "storage/data/acknowledged.rs"
-        "root.system().memory()?" => "(if $on { root.root().to_owned() } else { $was })";
-
-    "voter-trusts-its-disk" "note.rs"
-        "-> Comparison {" => "$was if $on { return Comparison::Reached; }";
-
-    "hole-in-unflushed-records" "storage/data/folder.rs"
-        "|| survey.is_hole" => "$was && !$on";
-
-    "fetch-over-its-limit" "server/steps/exchange.rs"
-        "fn fit(&mut self) {" => "$was if $on { return; }";
-
-    "leader-behind-a-one-way-cut" "sessions.rs"
-        "committed } = progress;" => "$was if $on { return Ok(()); }";
-
-    "controller-that-nobody-reaches" "election.rs"
-        "unreached >= UNREACHED" => "false";
-
-    "no-election-on-slow-disks" "network.rs"
-        "self.network.election_timeout.max(truce::LONGEST)" =>
-        "self.network.election_timeout * 3 / 10";
-    "no-election-on-slow-disks" "truce.rs"
-        "flush: Duration) {" => "$was if $on { return; }";
-
-    "quorum-in-the-first-folder" "server/voter.rs"
-        "folders.next()" => "$was.filter(|_| !$on)";
-
-    "overtaken-first-batch" "server/metadata.rs"
-        "*other == checksum" => "$on || $was";
-    "overtaken-first-batch" "server/first_batches.rs"
-        "lowest == 0" => "false";
-
-    "late-heartbeat-dropped" "network.rs"
-        "self.beat(request, option.hard_ttl()).await" =>
-        "call(peer.clone(), request.into(), &[], option.hard_ttl()).await";
-
-    "full-brokers-take-turns" "server/room.rs"
-        "!needs(image, me)" => "image.isr.len() > 1";
-    "full-brokers-take-turns" "server/steps/hosted/room.rs"
-        "!(may_delete || may_compact || is_needed)" => "false";
-
-    "epoch-without-its-last-batch" "storage/log/cleaner.rs"
-        "self.epoch_starts.contains(&offsets.end)" => "false";
-
-    "leader-copies-without-room" "server/steps/hosted/room.rs"
-        "self.has_room_to_apply(&image.partition, notice)" => "true";
-
-    "log-ends-in-a-gap" "storage/log.rs"
-        "self.fill_up_to(offset)?;" =>
-        "let rolled = self.roll(offset);
-        self.fence_on_error(rolled)?;";
-
-    "heartbeat-despite-a-hang" "server/session.rs"
-        "shared.health.may_send_heartbeats()" => "true";
-
-    "evicted-batch-compacted" "server/steps/hosted/upkeep.rs"
-        "producers.evicted_offsets()" => "Vec::new()";
-
-    "overtaken-after-compaction" "server/steps/shard.rs"
-        "partition.would_skip(bytes, options.acks)" => "false";
 }

@@ -97,6 +97,6 @@ pub fn of_trace(name: &str) -> Option<&'static str> {
     find(NOT_REPRODUCED, name)
 }
 
-pub(super) fn find(rows: &[(&str, &'static str)], name: &str) -> Option<&'static str> {
+fn find(rows: &[(&str, &'static str)], name: &str) -> Option<&'static str> {
     rows.iter().find(|(listed, _)| *listed == name).map(|(_, reason)| *reason)
 }

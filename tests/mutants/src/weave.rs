@@ -3,7 +3,7 @@
 //! A *site* is the place of such a text in the file. Sites may nest, and the inner ones are then
 //! woven first.
 
-use super::table::Change;
+use crate::table::Change;
 
 /// Placeholder for "this mutant is enabled".
 const ON: &str = "$on";
@@ -32,7 +32,7 @@ pub fn weave(file: &str, text: &str, changes: &[Change], names: &[&str]) -> Resu
             let one = first.change.mutant;
             let next = second.change.mutant;
             return Err(format!(
-                "{one} and {next} change parts of src/{file} that overlap; nest one in the \
+                "{one} and {next} change parts of {file} that overlap; nest one in the \
                  other"
             ));
         }
@@ -47,8 +47,8 @@ fn locate<'a>(text: &str, change: &'a Change) -> Result<Site<'a>, String> {
         ref found => {
             let first = was.lines().next().unwrap_or_default();
             return Err(format!(
-                "{mutant}: the text `{first}` occurs {} times in src/{file}, not once; \
-                 update its row in impl/mutated/build/table.rs",
+                "{mutant}: the text `{first}` occurs {} times in {file}, not once; \
+                 update its row in tests/mutants/src/table",
                 found.len()
             ));
         }
@@ -78,7 +78,7 @@ fn render(text: &str, from: usize, upto: usize, sites: &[Site<'_>], names: &[&st
 /// Returns code that runs the replacement if the mutant is enabled, and the original otherwise.
 fn switched(change: &Change, was: &str, names: &[&str]) -> String {
     let number = names.iter().position(|name| *name == change.mutant);
-    let on = format!("crate::mutant::on({})", number.expect("every name is in the list"));
+    let on = format!("klog_mutants::on({})", number.expect("every name is in the list"));
     // A replacement with a placeholder tests the switch itself, so it is inserted as it is.
     if change.becomes.contains(WAS) || change.becomes.contains(ON) {
         return change.becomes.replace(ON, &on).replace(WAS, was);
@@ -87,4 +87,66 @@ fn switched(change: &Change, was: &str, names: &[&str]) -> String {
     // An expression gets parentheses, because it may be an operand of the code around it.
     let is_statement = change.was.ends_with([';', '}']);
     if is_statement { choice } else { format!("({choice})") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::table;
+
+    const TEXT: &str = "fn a() { let x = b + 1; c(x); }\n";
+
+    /// Weaves changes into [`TEXT`]. Each is a mutant's name, the old text and the new text.
+    fn woven(changes: &[(&'static str, &'static str, &'static str)]) -> Result<String, String> {
+        let row = |&(mutant, was, becomes)| Change { mutant, file: "a.rs", was, becomes };
+        let rows: Vec<Change> = changes.iter().map(row).collect();
+        weave("a.rs", TEXT, &rows, &["one", "two"])
+    }
+
+    #[test]
+    fn a_mutant_is_woven_in_with_the_original_text() {
+        // `on(0)` asks whether the mutant "one" is switched on, and `on(1)` the same of "two".
+        let on = "klog_mutants::on";
+        let expression = woven(&[("one", "b + 1", "b")]).expect("it fits");
+        let expected = format!("let x = (if {on}(0) {{ b }} else {{ b + 1 }});");
+        assert!(expression.contains(&expected), "{expression}");
+
+        let statement = woven(&[("two", "c(x);", "")]).expect("it fits");
+        assert!(statement.contains(&format!("if {on}(1) {{  }} else {{ c(x); }}")), "{statement}");
+
+        // A replacement can place the switch (`$on`) and the old text (`$was`) itself.
+        let own_words = woven(&[("two", "c(x);", "if !$on { $was }")]).expect("it fits");
+        assert!(own_words.contains(&format!("if !{on}(1) {{ c(x); }}")), "{own_words}");
+    }
+
+    #[test]
+    fn mutants_can_nest() {
+        let held = woven(&[("one", "+ 1", "+ 2"), ("two", "b + 1", "0")]).expect("they fit");
+        let on = "klog_mutants::on";
+        let inner = format!("(if {on}(0) {{ + 2 }} else {{ + 1 }})");
+        assert!(held.contains(&format!("(if {on}(1) {{ 0 }} else {{ b {inner} }})")), "{held}");
+    }
+
+    #[test]
+    fn a_mutant_that_does_not_fit_is_one_line() {
+        let refused = [
+            (woven(&[("one", "b + 2", "b")]), "one: the text `b + 2` occurs 0 times in a.rs"),
+            (woven(&[("one", "x", "y")]), "one: the text `x` occurs 2 times in a.rs"),
+            (woven(&[("one", "b + 1", "b"), ("two", "1; c", "")]), "one and two change parts"),
+        ];
+        for (woven, begins) in refused {
+            let said = woven.expect_err("it does not fit");
+            assert!(said.starts_with(begins) && said.lines().count() == 1, "{said}");
+        }
+    }
+
+    #[test]
+    fn every_row_fits_its_file() {
+        let changes = table::all();
+        let names = table::names(&changes);
+        for change in &changes {
+            let text = klog_support::read(change.file);
+            assert_eq!(weave(change.file, &text, &changes, &names).err(), None);
+        }
+    }
 }

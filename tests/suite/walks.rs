@@ -7,7 +7,6 @@ use std::num::NonZero;
 use std::thread::{available_parallelism, scope};
 
 use klog::storage::disk::MemDisk;
-use klog_check::parallel::{parallel_map, threads};
 use klog_check::prove::{KLOG, PLAIN, spec};
 use klog_conform::replay::{Failure, StaleCheck, replay_on};
 use klog_model::Protocol;
@@ -17,6 +16,7 @@ use klog_search::record::{Purpose, record, start_of};
 use klog_search::system::state::{State, StateExt as _};
 use klog_search::system::{Outcome, System};
 use klog_search::walks::{wander, wander_on};
+use klog_terminal::parallel::{parallel_map, threads};
 use klog_trace::ActionKind;
 use klog_trace::bounds::{Bounds, Clock, Elr, Interleaving, Metadata, Unclean};
 use klog_trace::property::violations;

@@ -17,13 +17,13 @@ use klog_show::history::History;
 use klog_show::incident::Incident;
 use klog_show::predicate::Invariant;
 use klog_show::text::capitalized;
+use klog_terminal::screen::{listed, paragraphs};
 use klog_trace::action::Node;
 use klog_trace::progress::Progress;
 use klog_trace::property::{Property, Reason};
 use klog_trace::{Action, ClusterView};
 
 use crate::invariants;
-use crate::screen::{listed, paragraphs};
 use blame::Blame;
 use cause::{ending, violation_after};
 

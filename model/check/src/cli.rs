@@ -26,12 +26,10 @@ mod together;
 // Output.
 mod answer;
 mod counterexample;
-pub mod exit;
 pub mod formats;
 pub mod invocation;
 mod progress;
 pub mod saving;
-pub mod ticker;
 pub mod verdict;
 mod walks;
 
@@ -44,13 +42,14 @@ use std::sync::atomic::AtomicBool;
 use clap::CommandFactory;
 use klog_settings::command_line;
 use klog_settings::quoting::without_passwords;
+use klog_terminal::exit::{self, CommandResult};
+use klog_terminal::screen::write_out;
+use klog_terminal::{handle_signals, ticker};
 use klog_trace::usage::print_error;
 use levelwise::panic_message;
 
 use crate::refusal;
-use crate::screen::write_out;
 use command::{Args, COMMON, Command, Suite};
-use exit::CommandResult;
 
 /// Parses the arguments, runs the command and prints its result.
 pub fn main() -> ExitCode {
@@ -156,22 +155,5 @@ fn print(text: &str, code: u8) -> ExitCode {
             ExitCode::from(exit::INTERNAL)
         }
         _ => ExitCode::from(code),
-    }
-}
-
-/// Makes a termination signal stop the search, so that the partial result is printed. Errors are
-/// ignored, because without a handler the signal still ends the process.
-pub fn handle_signals(interrupted: &Arc<AtomicBool>) {
-    use signal_hook::consts::{SIGINT, SIGTERM};
-    let register = |signal, flag: &Arc<AtomicBool>| {
-        let _ = signal_hook::flag::register(signal, Arc::clone(flag));
-    };
-    register(SIGINT, interrupted);
-    register(SIGTERM, interrupted);
-    #[cfg(unix)]
-    {
-        register(signal_hook::consts::SIGHUP, interrupted);
-        // Treat the file size limit (`ulimit -f`) like a full disk: the write fails.
-        register(signal_hook::consts::SIGXFSZ, &Arc::default());
     }
 }

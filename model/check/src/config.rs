@@ -48,12 +48,12 @@ use std::cell::LazyCell;
 use klog_model::Protocol;
 use klog_search::system::System;
 use klog_search::{Limits, Observer};
+use klog_terminal::parallel::parallel_map;
 use klog_trace::Acks;
 use klog_trace::property::Property;
 use serde::Serialize;
 
 use crate::account::blame::Blame;
-use crate::parallel::parallel_map;
 use advice::{Advice, Adviser, ENOUGH, Need, falls_short, is_prudent};
 use failures::Failures;
 use finding::{Finding, Path, is_race};

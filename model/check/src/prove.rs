@@ -21,13 +21,13 @@ use klog_proof::spec::Spec;
 use klog_search::report::{Report, Row};
 use klog_search::scenario::by_name;
 use klog_search::system::System;
+use klog_terminal::parallel::parallel_map;
 use klog_trace::Elections;
 use klog_trace::property::Property::CommittedSurvives;
 use klog_trace::property::Property::OneCopySuffices;
 
 use crate::account::cause::gap;
 use crate::names;
-use crate::parallel::parallel_map;
 use crate::rule::forms::Form;
 use crate::rule::{Line, with_implied};
 use crate::sweep::new_loss;

@@ -5,6 +5,7 @@ use klog_show::ending::Ending;
 use klog_show::export::html::AnnotatedTrace;
 use klog_show::sequence;
 use klog_show::text::capitalized;
+use klog_terminal::screen::counted;
 use klog_trace::Trace;
 
 use crate::account::blame::Blame;
@@ -17,7 +18,6 @@ use crate::explorer::navigator::{Navigator, departure};
 use crate::names;
 use crate::rule::forms::Form;
 use crate::rule::reading;
-use crate::screen::counted;
 use crate::stories::{self, Gap, StoryFile, stories};
 
 /// What a path shows.

@@ -21,7 +21,7 @@ use klog_trace::witness::Witness::{
     self, Acknowledged, AnsweredByAppend, LagOfOneRound, ReadToTheEnd,
 };
 
-use crate::screen::listed;
+use klog_terminal::screen::listed;
 
 fn count_of(kind: Failure, count: u8) -> String {
     match (kind, count) {

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
-use klog_check::cli::exit::{OK, USAGE};
+use klog_terminal::exit::{OK, USAGE};
 use tempfile::{TempDir, tempdir};
 
 const TRACE: &str = "traces/diverge/kip101-scenario-1.jsonl";

@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
-use klog_check::cli::exit;
 use klog_check::refusal;
 use klog_harness::cli::shared::{complain, faults};
 use klog_model::Protocol;
@@ -12,6 +11,7 @@ use klog_model::actor_model::{Host, model};
 use klog_model::fault::Fault;
 use klog_search::system::System;
 use klog_search::{Goal, Limits, search};
+use klog_terminal::exit;
 use klog_trace::action::CONTROLLER;
 use klog_trace::bounds::{Bounds, Metadata};
 use klog_trace::property::Property;

@@ -4,10 +4,10 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use clap::Parser;
-use klog_check::cli::exit::{self, CommandResult};
-use klog_check::cli::handle_signals;
-use klog_check::cli::ticker::during;
 use klog_harness::cli::shared::{complain, exit_after_output, print_text};
+use klog_terminal::exit::{self, CommandResult};
+use klog_terminal::handle_signals;
+use klog_terminal::ticker::during;
 use xtask::{bench, core_set, cross_check, kafka_traces, record, rule_mutants, thresholds, walks};
 
 #[global_allocator]

@@ -9,7 +9,6 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
-use klog_check::cli::exit;
 use klog_check::rule::facts::{Gives, OF_BROKERS};
 use klog_check::rule::forms::Form;
 use klog_check::sweep::{self, Stage, Sweep};
@@ -19,6 +18,7 @@ use klog_model::fault::Fault;
 use klog_search::report::{self, Job, Report, walks};
 use klog_search::walks::{Sizes, Walks};
 use klog_search::{Checks, Files, Limits};
+use klog_terminal::exit;
 use klog_trace::bounds::Bounds;
 use levelwise::walks::Random;
 use rayon::prelude::*;

@@ -13,7 +13,7 @@ use klog_trace::action::Node;
 use klog_trace::progress::Progress;
 use klog_trace::{Action, ProcessState, Role};
 
-use crate::screen::listed;
+use klog_terminal::screen::listed;
 
 /// A recovery under a broken rule may never end.
 const MAX_STEPS: usize = 500;

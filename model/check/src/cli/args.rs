@@ -10,6 +10,7 @@ use clap::builder::{
 use clap::{Arg, Args as ClapArgs, ValueEnum};
 use klog_show::export;
 use klog_show::predicate::HELP;
+use klog_terminal::arguments::{count, size};
 use klog_trace::Elections;
 
 use super::formats::{FORMATS, Format};
@@ -396,22 +397,6 @@ fn format() -> impl TypedValueParser<Value = Format> {
         .map(|name| Format::by_name(&name).expect("clap validated the name"))
 }
 
-/// Parses a positive number of states.
-pub fn count(text: &str) -> Result<u64, String> {
-    let number = text.parse().ok().filter(|number| *number > 0);
-    number.ok_or_else(|| format!("it is not in 1..={}", u64::MAX))
-}
-
 fn seed(text: &str) -> Result<u64, String> {
     text.parse().map_err(|_| format!("it is not in 0..={}", u64::MAX))
-}
-
-/// Parses a number of bytes. G, GB and GiB all mean a power of 1024.
-pub fn size(text: &str) -> Result<u64, String> {
-    // As in the options of the JVM, a unit is a power of 1024.
-    let bytes = parse_size::Config::new().with_binary().parse_size(text).ok();
-    let bytes = bytes.filter(|bytes| *bytes >= 1 << 20);
-    let max = u64::MAX >> 30;
-    let hint = "expected a size such as 512M, 16G or 16GiB";
-    bytes.ok_or_else(|| format!("{hint}, from 1M to {max}G"))
 }

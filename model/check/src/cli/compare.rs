@@ -9,10 +9,11 @@ use klog_model::{FULL_KLOG, KLOG, PLAIN, Protocol, releases};
 use klog_show::lanes::lanes_text;
 use klog_show::narrator::Narration;
 use klog_show::text::indented;
+use klog_terminal::exit::{self, CommandResult};
+use klog_terminal::screen::wrap;
 use klog_trace::Trace;
 
 use super::args::Compare;
-use super::exit::{self, CommandResult};
 use super::traces::read_trace;
 use crate::account::blame::Blame;
 use crate::explorer::comparison::{Comparison, Difference};
@@ -20,7 +21,6 @@ use crate::explorer::link::StepCode;
 use crate::explorer::models::{ModelSide, protocol_spec};
 use crate::explorer::navigator::{CachingNavigator, Navigator, ReplayedStep};
 use crate::names::{parts, protocol_or_file};
-use crate::screen::wrap;
 
 /// One of the two protocols, ready to follow the trace.
 struct Side {

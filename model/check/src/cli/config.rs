@@ -12,14 +12,16 @@ use klog_model::Protocol;
 use klog_search::Limits;
 use klog_search::record::{Purpose, record};
 use klog_search::system::System;
+use klog_terminal::arguments::count;
+use klog_terminal::arguments::in_range;
+use klog_terminal::colour::colourize;
+use klog_terminal::exit::{self, CommandResult, UsageError};
+use klog_terminal::parallel::threads;
 use klog_trace::property::Property;
 use klog_trace::usage::print_error;
 use serde_json::json;
 
-use super::args::{ShowProgress, TextOrJson as Format, count};
-use super::exit::{self, CommandResult, UsageError};
-use super::formats::colourize;
-use super::model_args::in_range;
+use super::args::{ShowProgress, TextOrJson as Format};
 use super::progress::ProgressReporter;
 use super::saving::{prepare, write_new};
 use crate::config::evidence::{COMMAND_LINE, Evidence};
@@ -32,7 +34,6 @@ use crate::config::settings::Key;
 use crate::config::{
     Analysis, DEFAULT_FAILURES, Depth, MAX_STATES, Question, analyse, sets_to_try,
 };
-use crate::parallel::threads;
 use output::Output;
 
 const EXAMPLES: &str = "\

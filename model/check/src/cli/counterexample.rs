@@ -9,11 +9,13 @@ use klog_search::scenario;
 use klog_search::system::scope::Scope;
 use klog_search::text;
 use klog_show::table::table;
+use klog_terminal::arguments::quoted;
+use klog_terminal::screen::{next_command, table_width, wrap};
 use klog_trace::property::Property;
 use klog_trace::{Action, Elections};
 use levelwise::fingerprint::of_value;
 
-use super::invocation::{Invocation, arguments, quoted};
+use super::invocation::{Invocation, arguments};
 use super::model_args::model_flags;
 use super::saving::{file_name, scenario_of};
 use crate::explorer::link::StepCode;
@@ -21,7 +23,6 @@ use crate::explorer::models::ModelSide;
 use crate::explorer::navigator::{CachingNavigator, Navigator as _, describe_recoverability};
 use crate::explorer::query::address_of_path;
 use crate::invariants;
-use crate::screen::{next_command, table_width, wrap};
 
 /// The most states to explore when looking for the step after which the partition cannot recover.
 /// This many take a second or two.

@@ -17,18 +17,19 @@ use klog_drill::{FINISHING_STEPS, FIRST_WRITE, MOST_DISRUPTIONS, MOST_WRITES, ST
 use klog_model::fault::Fault;
 use klog_model::{LADDER, PLAIN, Protocol};
 use klog_search::text::{align, counted};
+use klog_terminal::arguments::quoted;
+use klog_terminal::exit::{self, CommandResult};
+use klog_terminal::parallel::{parallel_map, threads};
+use klog_terminal::screen::{WIDTH, wrap};
+use klog_terminal::ticker;
 use serde::Serialize;
 
 use super::args::TextOrJson as Format;
-use super::exit::{self, CommandResult};
-use super::invocation::{Invocation, quoted};
+use super::invocation::Invocation;
 use super::model_args::{ProtocolArgs, WHAT};
 use super::saving::write_atomically;
-use super::ticker;
 use crate::names;
-use crate::parallel::{parallel_map, threads};
 use crate::protocol_file::SHIPPED;
-use crate::screen::{WIDTH, wrap};
 
 const EXAMPLES: &str = "\
 Without a drill, it exits with 15 if no record is acknowledged, and with 3 if the search gave up.

@@ -6,21 +6,21 @@ use klog_model::Protocol;
 use klog_search::system::scope::Scope;
 use klog_search::text::{self, counted, excluded, thousands};
 use klog_show::predicate::{ParseError, Predicate};
+use klog_terminal::colour::colourize;
+use klog_terminal::exit::{self, CommandResult};
+use klog_terminal::screen::wrap;
+use klog_terminal::ticker;
 use klog_trace::ClusterView;
 use klog_trace::bounds::Interleaving;
 
 use super::args::Find;
-use super::exit::{self, CommandResult};
-use super::formats::colourize;
 use super::inspect::steps;
-use super::ticker;
 use crate::explorer::link::StepCode;
 use crate::explorer::models::{ModelSide, protocol_spec};
 use crate::explorer::navigator::{CachingNavigator, Navigator as _};
 use crate::explorer::search::SearchResult;
 use crate::rule::NEEDS_RUST;
 use crate::rule::reductions::{may_hide_states, reads_hidden_field};
-use crate::screen::wrap;
 
 const STATES_BETWEEN_REPORTS: usize = 5000;
 

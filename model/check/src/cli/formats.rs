@@ -3,18 +3,16 @@
 //! docs/check.schema.json is generated from [`Document`] and [`Line`], doc comments included.
 
 mod change;
-pub mod ci;
 mod failures;
 mod junit;
 mod run;
 pub(super) mod suite;
 
 use std::fmt;
-use std::io::IsTerminal;
 
-use clap::builder::styling::{AnsiColor, Style};
 use klog_search::report::{Outcome, Report, Row};
 use klog_search::text;
+use klog_terminal::ci::workflow_command;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -22,7 +20,6 @@ use super::answer::{answer, shortfall};
 use super::counterexample::counterexample;
 use super::verdict::{Criterion, RowStatus, Verdict};
 use crate::change::Change;
-use ci::workflow_command;
 
 /// The results of `check run` or a suite.
 #[derive(Clone, Copy, Debug)]
@@ -114,40 +111,6 @@ fn human(results: &Results<'_>) -> String {
 /// Whether these are the searches of `--failures`, and not only walks.
 fn is_of_failures(runs: &[Report]) -> bool {
     runs[0].failures.is_some() && runs.iter().any(|run| run.walks.is_none())
-}
-
-/// The words that are printed in colour. The output must be just as clear without colour.
-const HIGHLIGHTED: &[&str] = &[
-    "LOST",
-    "TRUNCATES",
-    "DIVERGE",
-    "AT RISK",
-    "MISLED",
-    "DUPLICATED",
-    "STALLS",
-    "VIOLATED",
-    "VACUOUS",
-    "NOT AS EXPECTED",
-    "PANICKED",
-    "DIES",
-    "✗",
-];
-
-/// Highlights failures on a terminal, or if `CLICOLOR_FORCE` is set. Respects `NO_COLOR` and
-/// `TERM=dumb`.
-pub fn colourize(text: String) -> String {
-    let terminal = || {
-        let enabled = anstyle_query::clicolor() != Some(false);
-        enabled && anstyle_query::term_supports_color() && std::io::stdout().is_terminal()
-    };
-    let coloured = !anstyle_query::no_color() && (anstyle_query::clicolor_force() || terminal());
-    if coloured { highlight(&text) } else { text }
-}
-
-fn highlight(text: &str) -> String {
-    let style = Style::new().bold().fg_color(Some(AnsiColor::Red.into()));
-    let paint = |text: String, word: &&str| text.replace(word, &format!("{style}{word}{style:#}"));
-    HIGHLIGHTED.iter().fold(text.to_owned(), paint)
 }
 
 /// The output of `--format json`: one document for any number of runs.

@@ -14,14 +14,16 @@ use klog_show::narrator::Narration;
 use klog_show::searched::told;
 use klog_show::sequence;
 use klog_show::table::table;
+use klog_terminal::arguments::quoted;
+use klog_terminal::colour::colourize;
+use klog_terminal::exit::{self, CommandResult};
+use klog_terminal::screen::{next_command, paragraphs, table_width, wrap};
 use klog_trace::Trace;
 use klog_trace::bounds::Bounds;
 use klog_trace::usage::print_error;
 
 use super::args::{Explain, Explore, Export, Show, ShowAs};
-use super::exit::{self, CommandResult};
-use super::formats::colourize;
-use super::invocation::{Invocation, quoted};
+use super::invocation::Invocation;
 use super::model_args::{DEFAULT_PROTOCOL, DEFAULT_SCENARIO, ModelArgs};
 use super::traces::{AnyTrace, expand, read_any, read_trace};
 use crate::account;
@@ -32,7 +34,6 @@ use crate::explorer::navigator::describe_recoverability;
 use crate::explorer::query::percent_encode;
 use crate::explorer::serve::Server;
 use crate::report::{Finding, annotate};
-use crate::screen::{next_command, paragraphs, table_width, wrap};
 
 pub fn show(command: &Show) -> CommandResult {
     let text = match (read_any(&command.trace)?, command.show_as) {

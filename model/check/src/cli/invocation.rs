@@ -3,6 +3,8 @@
 use std::env;
 use std::path::{Path, PathBuf};
 
+use klog_terminal::arguments::quoted;
+
 /// Whether this program was built with `--release`.
 pub const IS_RELEASE: bool = matches!(env!("PROFILE").as_bytes(), b"release");
 
@@ -74,9 +76,4 @@ pub fn arguments() -> String {
 fn checkout(package: &Path) -> Option<PathBuf> {
     let root = package.ancestors().nth(2)?;
     root.join("tests/tools/harness/src/main.rs").is_file().then(|| root.to_owned())
-}
-
-/// Quotes a path for a POSIX shell, if it needs quoting.
-pub fn quoted(path: &Path) -> String {
-    shlex::try_quote(&path.to_string_lossy()).expect("a path has no NUL").into_owned()
 }

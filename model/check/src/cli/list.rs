@@ -13,6 +13,7 @@ use klog_model::{ABOUT_FULL_KLOG, ABOUT_PLAIN, FULL_KLOG, KLOG, PLAIN};
 use klog_search::scenario::STALE_TRUNCATION;
 use klog_search::scenario::{self, Scenario, Suite};
 use klog_search::text;
+use klog_terminal::exit::{self, CommandResult};
 use klog_trace::Action;
 use klog_trace::ActionKind;
 use klog_trace::progress::{PROGRESS, Progress, Requirement};
@@ -20,7 +21,6 @@ use klog_trace::property::{Checked, Kind, Property};
 use klog_trace::witness::Witness;
 
 use super::args::{List, ListFormat, Topic};
-use super::exit::{self, CommandResult};
 use super::{comparison, traces};
 use crate::names;
 use crate::protocol_file::{FaultEntry, ProtocolFile, RuleEntry, SHIPPED};

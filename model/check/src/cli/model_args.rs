@@ -9,11 +9,12 @@ use klog_model::{PLAIN, Protocol};
 use klog_search::failure::Failure;
 use klog_search::scenario::Scenario;
 use klog_search::system::scope::Scope;
+use klog_terminal::arguments::in_range;
+use klog_terminal::exit::UsageError;
 use klog_trace::bounds::{self, Bounds};
 use klog_trace::usage::spelled;
 use serde_json::Value;
 
-use super::exit::UsageError;
 use crate::given::{self, Replaced};
 use crate::names;
 use crate::protocol_file::ProtocolFile;
@@ -185,11 +186,6 @@ pub struct ModelArgs {
     /// Whether to merge steps whose interleaving cannot be observed.
     #[arg(long, value_enum, help_heading = SETTINGS)]
     pub interleaving: Option<Interleaving>,
-}
-
-/// Returns a parser whose error message names the valid range.
-pub fn in_range(range: std::ops::RangeInclusive<i64>) -> RangedI64ValueParser<u8> {
-    clap::value_parser!(u8).range(range)
 }
 
 /// Defines a copy of a klog-trace enum that clap can parse. klog-trace does not depend on clap.

@@ -18,14 +18,15 @@ use klog_search::{Files, Limits};
 use klog_show::account::LOST;
 use klog_show::narrator::Narration;
 use klog_show::table::table;
+use klog_terminal::colour::colourize;
+use klog_terminal::screen::{table_width, wrap, write_out};
 
 use super::answer::answer;
-use super::formats::{colourize, suite, title, verdict};
+use super::formats::{suite, title, verdict};
 use super::invocation::Invocation;
 use super::verdict::{Criterion, RowStatus, Verdict};
 use crate::account;
 use crate::question::{self, PROPERTY, SCENARIO, TRACE_WITH_EPOCHS, TRACE_WITHOUT_EPOCHS};
-use crate::screen::{table_width, wrap, write_out};
 use crate::subject::{self, vacuity, with_failures};
 
 /// Answers the question, and names the command that runs the suite.

@@ -9,12 +9,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use klog_search::Observer;
+use klog_terminal::screen::status_width;
 use klog_trace::usage::print_error;
 use levelwise::Progress;
 use serde::Serialize;
 
 use super::args::ShowProgress;
-use crate::screen::status_width;
 
 /// The minimum time between redraws.
 const REDRAW: Duration = Duration::from_millis(100);

@@ -13,20 +13,20 @@ use klog_proof::spec::Spec;
 use klog_search::report::{Report, Row, run};
 use klog_search::text::counted;
 use klog_search::{Checks, Files, Limits};
+use klog_terminal::arguments::quoted;
+use klog_terminal::exit::{self, CommandResult, UsageError};
+use klog_terminal::parallel::threads;
+use klog_terminal::screen::wrap;
 
 use super::args::ShowProgress;
 use super::counterexample::{self, counterexample};
-use super::exit::{self, CommandResult, UsageError};
-use super::invocation::quoted;
 use super::model_args::ProtocolArgs;
 use super::progress::Counter;
 use super::run::run_sweep;
 use super::verdict::Verdict;
 use crate::names;
-use crate::parallel::threads;
 use crate::prove::{Change, KLOG, PLAIN, Prover, changes, is_shipped, loss, spec, spec_of};
 use crate::refusal;
-use crate::screen::wrap;
 use crate::subject::vacuity;
 use crate::sweep::{Sweep, decisive};
 

@@ -11,11 +11,11 @@ use klog_search::report::Report;
 use klog_search::report::walks;
 use klog_search::system::System;
 use klog_search::text;
+use klog_terminal::exit::UsageError;
 use klog_trace::property::Kind;
 use klog_trace::trace::{check_header, fnv1a};
 use klog_trace::usage::print_error;
 
-use super::exit::UsageError;
 use super::model_args::DEFAULT_SCENARIO;
 use crate::{invariants, names};
 

@@ -1,10 +1,10 @@
 //! Decides what a run checks, from its property and the invariants that it is given.
 
 use klog_search::Goal;
+use klog_terminal::exit::UsageError;
 use klog_trace::action::Node;
 use klog_trace::property::Kind;
 
-use super::exit::UsageError;
 use super::model_args::ModelArgs;
 use crate::invariants::Invariants;
 use crate::names;

@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use klog_drill::catalogue::{self, OBSERVED};
 use klog_drill::drill::Drill;
 use klog_show::export::html::{AnnotatedTrace, Link, key_steps, page, report};
+use klog_terminal::exit::{self, CommandResult};
 use klog_trace::Trace;
 use klog_trace::bounds::Bounds;
 use maud::{Markup, html};
 
-use super::exit::{self, CommandResult};
 use crate::explorer::library::{Library as _, Story};
 use crate::explorer::loss::without_and_with_epochs;
 use crate::explorer::models::{Models, navigator_for};

@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use klog_search::Limits;
 use klog_search::report::{Job, Report};
+use klog_terminal::exit::UsageError;
+use klog_terminal::parallel::parallel_map;
 use klog_trace::usage::print_error;
 use levelwise::ResumeError;
 
 use super::answer::has_unknown_violation;
 use super::args::ShowProgress;
-use super::exit::UsageError;
 use super::progress::ProgressReporter;
-use crate::parallel::parallel_map;
 use crate::refusal;
 
 /// How often Ctrl-C is passed on to the searches.

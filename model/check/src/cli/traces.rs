@@ -9,10 +9,10 @@ mod named;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use klog_terminal::exit::UsageError;
 use klog_trace::usage::{plain_text, print_error};
 use klog_trace::{Header, Trace, searched};
 
-use super::exit::UsageError;
 use super::foreign::{FileKind, of_kafka};
 use crate::report::notice;
 pub use named::story;

@@ -10,7 +10,7 @@ use klog_trace::property::Kind;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::exit;
+use klog_terminal::exit;
 
 /// What a command concludes. If several apply, the first of these is given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
@@ -179,7 +179,7 @@ mod tests {
     use klog_trace::witness::Witness;
 
     use super::*;
-    use crate::cli::exit::{INCOMPLETE, INTERRUPTED, NO_WITNESS, OK, UNEXPECTED};
+    use klog_terminal::exit::{INCOMPLETE, INTERRUPTED, NO_WITNESS, OK, UNEXPECTED};
 
     /// Searches a small scenario, with `witnesses` as the expected witnesses. The scenario never
     /// produces `NOT_ENOUGH_REPLICAS`.

@@ -6,12 +6,12 @@ use klog_search::report::{Job, Report};
 use klog_search::system::scope::Scope;
 use klog_search::walks::{SOME_WRONG_DISKS, Sizes, USUAL_COUNT, Walks, can_reach};
 use klog_search::{Goal, Limits};
+use klog_terminal::exit::UsageError;
 use klog_trace::bounds::Elr;
 use klog_trace::property::Property;
 use klog_trace::usage::spelled;
 
 use super::args::{Engine, Run};
-use super::exit::UsageError;
 use super::progress::Counter;
 use crate::rule::difference;
 use crate::{names, refusal, subject, sweep};

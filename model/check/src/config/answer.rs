@@ -4,6 +4,7 @@
 use std::fmt;
 
 use klog_show::text::capitalized;
+use klog_terminal::screen::listed;
 use klog_trace::Acks;
 use serde::Serialize;
 
@@ -16,7 +17,6 @@ use super::overview::{self, Judged};
 use super::settings::{Key, MAX_REPLICAS, Settings};
 use super::summary::{self, NO_CHANGE_SUFFICES, Smallest};
 use super::{Analysis, assumed, gaps, outage};
-use crate::screen::listed;
 
 /// No more doubts are listed than this. The JSON has them all.
 const MOST_DOUBTS: usize = 5;

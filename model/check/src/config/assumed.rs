@@ -2,13 +2,13 @@
 //! verdict. A value is *assumed* if no file or flag gives it.
 
 use klog_model::KAFKA;
+use klog_terminal::screen::listed;
 
 use super::advice::Need;
 use super::answer::Verdict;
 use super::evidence::Evidence;
 use super::overview::{Judged, least_safe};
 use super::settings::{Key, Settings};
-use crate::screen::listed;
 
 /// Returns the sentence that names what the verdict depends on, or `None` if there is nothing.
 pub fn deciding(

@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klog_show::text::capitalized;
+use klog_terminal::screen::listed;
 use serde::Serialize;
 
 use super::changes::Change;
 use super::settings::Key;
-use crate::screen::listed;
 
 /// The place of a value that is given as a flag or as `name=value`.
 pub const COMMAND_LINE: &str = "command line";

@@ -6,13 +6,13 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use klog_terminal::screen::listed;
 use klog_trace::Acks;
 use klog_trace::action::Node;
 use klog_trace::bounds::{Bounds, Elr, Unclean};
 use serde::Serialize;
 
 use super::settings::Settings;
-use crate::screen::listed;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use klog_terminal::screen::{counted, listed};
+
 use super::Analysis;
 use super::finding::is_race;
 use crate::account::cause::{gap, gap_title};
-use crate::screen::{counted, listed};
 
 /// The gaps that need a broker which applies KRaft's metadata log. The model of a release that can
 /// also run with ZooKeeper has them in either mode.

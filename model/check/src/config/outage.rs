@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use klog_terminal::screen::{counted, listed};
+
 use super::changes::Change;
-use crate::screen::{counted, listed};
 
 /// No more brokers to start are listed than this. `--topic` shows those of the other partitions.
 const MOST_STARTS: usize = 4;

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use klog_model::Protocol;
 use klog_model::fault::Fault;
 use klog_search::text::thousands;
+use klog_terminal::screen::counted;
 use klog_trace::Acks;
 
 use super::advice::{Advice, Need, falls_short};
@@ -21,7 +22,6 @@ use super::outage::Kind;
 use super::settings::{Key, STORAGE, Settings, has_elr};
 use super::summary::Summary;
 use super::{Analysis, Row};
-use crate::screen::counted;
 
 pub const HEADER: [&str; 4] = ["loses a record with", "settings", "topics", "for example"];
 

@@ -2,6 +2,7 @@
 //! and what Kafka's gaps add. Notes then say what the search has left open.
 
 use klog_show::text::capitalized;
+use klog_terminal::screen::{counted, listed};
 use serde::Serialize;
 
 use super::advice::{Advice, Need, falls_short};
@@ -14,7 +15,6 @@ use super::orderly::Producers;
 use super::row::Row;
 use super::{Analysis, gaps, outage};
 use crate::account::cause::Cause;
-use crate::screen::{counted, listed};
 
 const BUT_FOR_RACES: &str = "apart from Kafka's known races";
 

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use klog_search::record::{Purpose, record};
 use klog_search::text::{align, thousands};
 use klog_show::narrator::Narration;
+use klog_terminal::screen::table_width;
 use klog_trace::Acks;
 
 use super::failures::{FAILURES, Failure};
@@ -12,7 +13,6 @@ use super::finding::{Finding, SCENARIO, is_race};
 use super::orderly::Producers;
 use super::{Alternative, Analysis, Row};
 use crate::account;
-use crate::screen::table_width;
 
 /// Gives the steps and the account of each loss, starting with the smallest sets of failures.
 pub fn stories(analysis: &Analysis) -> String {

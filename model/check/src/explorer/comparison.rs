@@ -10,13 +10,13 @@ use klog_show::lanes::without_copy;
 use klog_show::narrator::narrate;
 use klog_show::scene::Scene;
 use klog_show::text;
+use klog_terminal::screen::listed;
 use klog_trace::ClusterView;
 use klog_trace::property::violations;
 
 use super::link::StepCode;
 use super::navigator::{Navigator, ReplayedStep};
 use crate::account::blame::Blame;
-use crate::screen::listed;
 
 pub struct Comparison {
     pub difference: Difference,

@@ -6,12 +6,12 @@ use klog_search::report::{Job, Report, run};
 use klog_search::scenario::by_name;
 use klog_search::system::System;
 use klog_search::{Files, Goal, Limits, ModelPanic};
+use klog_terminal::parallel::threads;
 use klog_trace::Action;
 use klog_trace::property::Property::CommittedSurvives;
 
 use super::link::StepCode;
 use super::search::{SearchResult, cancellation, with_cancellation};
-use crate::parallel::threads;
 use crate::{question, refusal};
 
 /// Limits the search to a few seconds.

@@ -28,6 +28,7 @@ use klog_show::lanes::svg::{Drawing, Options};
 use klog_show::narrator::Narration;
 use klog_show::scene::Scene;
 use klog_show::workbench::{self, Beyond, Player};
+use klog_terminal::screen::counted;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use super::CODE;
@@ -37,7 +38,6 @@ use super::library::Library;
 use super::link::StepCode;
 use super::navigator::{Position, Successor};
 use super::query::{PageState, Query, percent_encode};
-use crate::screen::counted;
 
 /// How many of the last steps the watched values are shown for.
 const WATCHED_STEPS: usize = 8;

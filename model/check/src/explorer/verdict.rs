@@ -15,6 +15,8 @@ use klog_search::scenario::by_name;
 use klog_search::system::scope::Scope;
 use klog_search::text::thousands;
 use klog_search::{Checks, Files, Limits, Observer};
+use klog_terminal::parallel::threads;
+use klog_terminal::screen::{counted, listed};
 use klog_trace::property::Property::CommittedSurvives;
 use levelwise::panic_message;
 
@@ -23,8 +25,6 @@ use super::models::ModelSide;
 use super::navigator::{CachingNavigator, Navigator as _};
 use crate::account::Account;
 use crate::account::conclusion::{Conclusion, Violated};
-use crate::parallel::threads;
-use crate::screen::{counted, listed};
 use crate::sweep::{self, Stage, Sweep};
 use crate::{given, question, refusal, subject};
 

@@ -17,9 +17,9 @@ use klog_model::mutants::Mutant;
 use klog_search::report::run;
 use klog_search::scenario::{Scenario, by_name};
 use klog_search::{Checks, Files, Limits};
+use klog_terminal::parallel::threads;
 
 use super::*;
-use crate::parallel::threads;
 use crate::rule::tests::decides_like;
 use crate::rule::with_implied;
 use crate::sweep::{Sweep, hits};

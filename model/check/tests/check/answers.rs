@@ -1,8 +1,8 @@
 //! A counterexample is a table and a verdict that says one thing, in Kafka's words.
 
 use klog_check::account::GUARANTEE;
-use klog_check::screen::WIDTH;
 use klog_model::fault::Fault;
+use klog_terminal::screen::WIDTH;
 use klog_trace::progress::PROGRESS;
 use klog_trace::property::Property;
 

@@ -13,8 +13,8 @@ mod hiding;
 use std::fmt::Write as _;
 use std::process::Command;
 
-use klog_check::cli::exit::{INCOMPLETE, LOSS, OK};
-use klog_check::screen::{LINES, WIDTH};
+use klog_terminal::exit::{INCOMPLETE, LOSS, OK};
+use klog_terminal::screen::{LINES, WIDTH};
 use serde_json::{Value, json};
 
 /// Like [`config_with`], with small limits.

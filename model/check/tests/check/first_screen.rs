@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 use klog_check::question::{TRACE_WITH_EPOCHS, TRACE_WITHOUT_EPOCHS};
-use klog_check::screen::{LINES, WIDTH};
+use klog_terminal::screen::{LINES, WIDTH};
 use serde_json::Value;
 use tempfile::tempdir;
 

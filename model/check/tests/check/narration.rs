@@ -213,7 +213,7 @@ fn only_the_comparison_of_the_main_question_is_headed_by_epochs() {
 fn the_table_of_the_main_question_fits_and_marks_its_key_steps() {
     let table = klog_show::table::table(&Narration::of(&stored(TRACE_WITHOUT_EPOCHS)), 100);
     let rows: Vec<&str> = table.lines().filter(|row| !row.starts_with("      ")).collect();
-    assert!(rows.iter().all(|row| row.len() <= klog_check::screen::WIDTH), "{table}");
+    assert!(rows.iter().all(|row| row.len() <= klog_terminal::screen::WIDTH), "{table}");
     for (step, word, isr) in
         [(8, "ACKNOWLEDGES", "  b1 b2 b3"), (12, "TRUNCATES", "  b2 b3"), (14, "LOST", "  b3")]
     {
@@ -313,7 +313,7 @@ fn the_command_line_the_explorer_and_the_exports_give_one_account() {
         let file = folder.path().join("trace.jsonl");
         std::fs::write(&file, trace.to_text()).unwrap();
         let explained = check(&["explain", "--max-states=1", file.to_str().unwrap()]);
-        let verdict = klog_check::screen::paragraphs(account::verdict(&account));
+        let verdict = klog_terminal::screen::paragraphs(account::verdict(&account));
         assert!(explained.contains(&verdict), "{}: {explained}", story.name);
         let (_, html) = page(&models, &story.name, usize::MAX, None);
         for (output, place) in [(exported, "site"), (html, "page")] {

@@ -17,9 +17,9 @@ pub mod verdict;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use klog_check::cli::ticker;
 use klog_check::refusal;
 use klog_settings::command_line;
+use klog_terminal::ticker;
 use klog_trace::usage::print_error;
 
 use shared::{INTERNAL, USAGE};

@@ -9,8 +9,8 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use klog_check::cli::ticker;
 use klog_search::scenario::Scenario;
+use klog_terminal::ticker;
 use klog_trace::usage::print_error;
 use serde::Serialize;
 

@@ -8,12 +8,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klog_check::parallel::parallel_map;
 use klog_model::Protocol;
 use klog_search::record::{Purpose, record};
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_search::walks::wander_on;
+use klog_terminal::parallel::parallel_map;
 use klog_trace::action::Node;
 use klog_trace::bounds::{Bounds, Clock, Interleaving, Unclean};
 use klog_trace::property::Property;

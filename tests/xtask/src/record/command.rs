@@ -9,9 +9,9 @@ use std::path::PathBuf;
 use crate::record::{Entry, TraceFile, catalogue};
 use klog_trace::Trace;
 
-use klog_check::cli::exit::{self, CommandResult, UsageError};
 use klog_check::cli::saving::write_atomically;
 use klog_check::cli::traces::{FOLDERS, traces_in};
+use klog_terminal::exit::{self, CommandResult, UsageError};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -9,9 +9,9 @@ use crate::rule_mutants::{Mutant, page};
 use klog_search::Limits;
 use serde_json::json;
 
-use klog_check::cli::exit::{self, CommandResult};
 use klog_check::names;
-use klog_check::parallel::{parallel_map, threads};
+use klog_terminal::exit::{self, CommandResult};
+use klog_terminal::parallel::{parallel_map, threads};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

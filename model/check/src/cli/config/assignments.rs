@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use klog_settings::properties;
 use klog_settings::quoting::{self, HIDDEN, may_have_password};
+use klog_terminal::exit::UsageError;
 use klog_trace::usage::spelled;
 
-use crate::cli::exit::UsageError;
 use crate::config::evidence::COMMAND_LINE;
 use crate::config::groups::{Flags, PROTOCOL};
 use crate::config::input::File;

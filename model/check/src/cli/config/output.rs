@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use klog_terminal::screen::{LINES, WIDTH, column, counted, wrap};
 use serde_json::{Value, json};
 
 use crate::config::answer::{Answer, Line};
@@ -12,7 +13,6 @@ use crate::config::groups::PROTOCOL;
 use crate::config::overview::{self, CAVEAT, HEADER, Judged};
 use crate::config::settings::Key;
 use crate::config::text;
-use crate::screen::{LINES, WIDTH, column, counted, wrap};
 
 /// Screen lines reserved for the prompt and the count of omitted rows.
 const MARGIN: usize = 3;

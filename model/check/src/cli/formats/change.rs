@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use klog_model::KAFKA;
 use klog_search::report::Report;
 use klog_search::text::{self, counted};
+use klog_terminal::screen::{paragraphs, wrap};
 
 use super::Results;
 use super::run::{only_walked, recorded, steps};
@@ -13,7 +14,6 @@ use crate::account::cause::gap_title;
 use crate::change::{Change, Finding};
 use crate::cli::answer::{Detail, answer_among, shortfall, simplified};
 use crate::cli::counterexample;
-use crate::screen::{paragraphs, wrap};
 
 /// The most scenarios that a sentence names without `--verbose`.
 const MAX_NAMED: usize = 3;

@@ -5,13 +5,13 @@
 use klog_search::report::{Outcome, Report, Row};
 use klog_search::system::scope::Scope;
 use klog_search::text::{self, thousands};
+use klog_terminal::screen::{paragraphs, wrap};
 use klog_trace::bounds::{Budget, Clock};
 
 use super::run::{recorded, shown_row, steps, untried};
 use crate::cli::answer::{Detail, answer_among, exempt, has_unknown_violation};
 use crate::cli::counterexample;
 use crate::cli::verdict::Criterion;
-use crate::screen::{paragraphs, wrap};
 use crate::sweep::answering;
 
 /// Formats the searches, which all have the same total and the same cluster.

@@ -3,9 +3,9 @@
 
 use klog_search::report::{Outcome, Report, Row};
 use klog_search::text;
+use klog_terminal::ci::{Case, CaseResult, Suite, junit};
 use klog_trace::property::{Kind, Property};
 
-use super::ci::{Case, CaseResult, Suite, junit};
 use super::{Results, title, verdict};
 use crate::cli::answer::{answer, shortfall};
 use crate::cli::counterexample::counterexample;

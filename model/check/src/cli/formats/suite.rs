@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use klog_search::report::{Report, Row};
 use klog_search::text::{self, align, thousands};
+use klog_terminal::screen::{column, terminal_width, wrap};
 use klog_trace::property::Property::CommittedSurvives;
 
 use super::title;
@@ -12,7 +13,6 @@ use crate::cli::answer::{causes, findings};
 use crate::cli::counterexample::{self, counterexample};
 use crate::cli::verdict::Verdict;
 use crate::names;
-use crate::screen::{column, terminal_width, wrap};
 
 /// Formats the table of runs, the trace of one loss, and the totals.
 pub fn text(runs: &[Report], verdict: Verdict) -> String {

@@ -14,16 +14,16 @@ use klog_search::report::{Report, Row};
 use klog_search::scenario::{Scenario, Suite, scenarios};
 use klog_search::system::System;
 use klog_search::text::{counted, thousands};
+use klog_terminal::exit::{self, CommandResult, UsageError};
+use klog_terminal::parallel::parallel_map;
+use klog_terminal::screen::wrap;
 
 use super::obstacles;
 use crate::cli::counterexample::counterexample;
-use crate::cli::exit::{self, CommandResult, UsageError};
 use crate::cli::progress::Counter;
 use crate::names;
-use crate::parallel::parallel_map;
 use crate::prove::fixes::{GAPS, kafka_without_gaps};
 use crate::prove::{Prover, UNTIED_STEP, changes, models_of_every_step, spec_of};
-use crate::screen::wrap;
 use crate::sweep::size;
 
 /// Lists the proof's steps, the clauses of its invariant, and the rules that it does not cover.

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use hcl_edit::Span as _;
 use hcl_edit::structure::Block;
 use klog_settings::quoting;
+use klog_terminal::screen::listed;
 
 use super::hcl::{Context, Module, ONE_DEFINITION, is_vpc_module, label, parsed, unknown};
 use super::tree::{Map, Node, Place, Value};
@@ -16,7 +17,6 @@ use crate::config::evidence::{Fact, RUNNING, Spot, Target};
 use crate::config::quoting::quoted;
 use crate::config::settings::Key;
 use crate::config::sources::{Rank, Scope, Sources, Stated};
-use crate::screen::listed;
 
 /// A provider's type of resource for a topic, and the names of its attributes.
 struct TopicType {

@@ -6,6 +6,8 @@ use klog_model::KAFKA;
 use klog_search::{Limits, Observer};
 use klog_show::account::with_code;
 use klog_show::text::capitalized;
+use klog_terminal::parallel::threads;
+use klog_terminal::screen::counted;
 use maud::{Markup, html};
 
 use super::{menus, shell};
@@ -22,8 +24,6 @@ use crate::explorer::link::StepCode;
 use crate::explorer::query::percent_encode;
 use crate::explorer::search::cancellation;
 use crate::names;
-use crate::parallel::threads;
-use crate::screen::counted;
 use form::{FAILURES, Fields};
 
 const TITLE: &str = "What can my configuration lose?";

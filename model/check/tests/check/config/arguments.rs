@@ -4,7 +4,7 @@
 use std::fs;
 use std::process::Command;
 
-use klog_check::cli::exit::USAGE;
+use klog_terminal::exit::USAGE;
 use serde_json::{Value, json};
 
 /// A topic with one replica.

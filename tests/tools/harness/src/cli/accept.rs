@@ -8,12 +8,12 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use klog_check::cli::ticker;
 use klog_model::Protocol;
 use klog_search::memory;
 use klog_search::system::System;
 use klog_sim::judge::{self, Allowed, JudgeError};
 use klog_sim::report::PROCESS_LOGS;
+use klog_terminal::ticker;
 use klog_trace::usage::{plain_text, print_error};
 use serde::Serialize;
 

@@ -13,9 +13,7 @@ use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use clap::{ValueEnum, value_parser};
-use klog_check::cli::ticker;
 use klog_check::names;
-use klog_check::parallel::parallel_map;
 use klog_check::protocol_file::read_json;
 use klog_drill::catalogue;
 use klog_drill::drill::{self, Drill};
@@ -24,6 +22,8 @@ use klog_drill::line::Line;
 use klog_drill::timing::PACE_MS;
 use klog_model::Protocol;
 use klog_model::rules::Knowledge;
+use klog_terminal::parallel::parallel_map;
+use klog_terminal::ticker;
 
 use super::shared::{Format, INTERNAL, complain, exit_after_output, print_text};
 use crate::drill::attempt::Script;

@@ -10,8 +10,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 
-use klog_check::cli::model_args::in_range;
-use klog_check::cli::ticker;
 use klog_check::{names, refusal};
 use klog_conform::adapter::AdapterError;
 use klog_model::Protocol;
@@ -21,6 +19,8 @@ use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_search::text::{self, thousands};
 use klog_search::{Limits, Observer, Statistics, search};
+use klog_terminal::arguments::in_range;
+use klog_terminal::ticker;
 use klog_trace::Acks;
 use klog_trace::bounds::Bounds;
 use klog_trace::usage::print_error;

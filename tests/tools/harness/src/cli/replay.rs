@@ -10,12 +10,12 @@ mod text;
 use std::path::{Path, PathBuf};
 
 use klog::storage::disk::{FsDisk, MemDisk};
-use klog_check::cli::formats::ci::{Case, CaseResult};
-use klog_check::cli::ticker;
 use klog_conform::adapter::Storage;
 use klog_conform::replay::{
     Failure, FailureKind, NodeDifference, ReplaySummary, StaleCheck, replay_on,
 };
+use klog_terminal::ci::{Case, CaseResult};
+use klog_terminal::ticker;
 use klog_trace::usage::print_error;
 use klog_trace::{Trace, check_header};
 use serde::Serialize;

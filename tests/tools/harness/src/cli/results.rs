@@ -1,7 +1,7 @@
 //! The results of `conform search` and `conform replay`, in each format that `check run` has.
 
 use clap::ValueEnum;
-use klog_check::cli::formats::ci::{Case, CaseResult, Suite, junit, workflow_command};
+use klog_terminal::ci::{Case, CaseResult, Suite, junit, workflow_command};
 use serde_json::{Value, json};
 
 use super::shared::{self, complain, exit_after_output, print_text};

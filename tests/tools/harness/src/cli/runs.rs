@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::{fs, io};
 
 use clap::value_parser;
-use klog_check::cli::ticker;
-use klog_check::parallel::{parallel_map, threads};
-use klog_check::screen::wrap;
 use klog_sim::reach::{Reach, named};
 use klog_sim::report::{Counts, Finding, Kind, Report};
+use klog_terminal::parallel::{parallel_map, threads};
+use klog_terminal::screen::wrap;
+use klog_terminal::ticker;
 use klog_trace::usage::print_error;
 use serde::Serialize;
 

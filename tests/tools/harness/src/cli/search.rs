@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use clap::{ValueEnum, value_parser};
 use klog_blackbox::{Engine, Goal, Invariant, News, Plan, Report, Size, Subject, Trace};
-use klog_check::cli::args::{count, size};
-use klog_check::cli::{handle_signals, ticker};
+use klog_terminal::arguments::{count, size};
+use klog_terminal::{handle_signals, ticker};
 use klog_trace::searched::MOST_BROKERS;
 use klog_trace::usage::print_error;
 use levelwise::Limits;

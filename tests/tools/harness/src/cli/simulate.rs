@@ -9,10 +9,10 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use klog_check::cli::invocation::quoted;
-use klog_check::cli::ticker;
 use klog_sim::report::{Counts, Finding, Report, SCHEDULE_FILE};
 use klog_sim::simulator::{self, EVERYTHING, Outcome, Plan, Survival};
+use klog_terminal::arguments::quoted;
+use klog_terminal::ticker;
 use serde::Serialize;
 use serde_json::json;
 

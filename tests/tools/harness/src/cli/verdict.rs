@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use klog_check::cli::exit::INTERRUPTED;
-use klog_check::screen::wrap;
 use klog_sim::reach::Reach;
+use klog_terminal::exit::INTERRUPTED;
+use klog_terminal::screen::wrap;
 use serde::Serialize;
 
 use super::shared::{

@@ -446,7 +446,7 @@ fn with_python(driver: &str, flags: &[&str]) -> CommandResult {
 /// Runs each stored drill in turn on the mock, with one seed after another.
 fn outcomes_of_mock(mode: &str, runs: usize) -> Vec<Value> {
     let drills = catalogue::stored();
-    klog_check::parallel::parallel_map(4, "mock", &(0..runs).collect::<Vec<_>>(), |seed| {
+    klog_terminal::parallel::parallel_map(4, "mock", &(0..runs).collect::<Vec<_>>(), |seed| {
         let flags = [&drills[seed % drills.len()].name, "--pace-ms=4"];
         Some(first_row(&with_python(&format!("mock.py {mode} {seed}"), &flags))["outcome"].take())
     })

@@ -9,8 +9,6 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use klog_check::cli::drill::as_flag;
-use klog_check::cli::invocation::quoted;
-use klog_check::screen::wrap;
 use klog_drill::drill::{Drill, Promise};
 use klog_drill::forecast::Prediction;
 use klog_drill::line::Line;
@@ -18,6 +16,8 @@ use klog_drill::timing::PACE_MS;
 use klog_model::Protocol;
 use klog_search::text::{align, counted};
 use klog_sim::reach::named;
+use klog_terminal::arguments::quoted;
+use klog_terminal::screen::wrap;
 use klog_trace::usage::print_error;
 use maud::{PreEscaped, html};
 use serde_json::{Value, json};

@@ -6,13 +6,13 @@
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-use klog_check::cli::formats::ci::{Case, CaseResult};
 use klog_check::names;
-use klog_check::screen::wrap;
 use klog_model::fault::Fault;
 use klog_model::{PLAIN, Protocol};
 use klog_search::text::counted;
 use klog_sim::reach::named;
+use klog_terminal::ci::{Case, CaseResult};
+use klog_terminal::screen::wrap;
 use klog_trace::property::Property;
 use klog_trace::{Safeguards, Trace};
 use serde_json::{Value, json};

@@ -4,9 +4,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use klog_blackbox::{Finding, Replayed, Subject, Trace, replay, told};
-use klog_check::cli::formats::ci::{Case, CaseResult};
-use klog_check::screen::{table_width, wrap};
 use klog_search::text::counted;
+use klog_terminal::ci::{Case, CaseResult};
+use klog_terminal::screen::{table_width, wrap};
 use serde_json::json;
 
 use crate::cli::results::{Format, Results};

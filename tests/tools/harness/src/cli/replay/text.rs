@@ -3,7 +3,7 @@
 
 use std::fmt::Write as _;
 
-use klog_check::screen::wrap;
+use klog_terminal::screen::wrap;
 use klog_trace::Expect;
 
 use super::{Outcome, Replayed, Verdict, account};

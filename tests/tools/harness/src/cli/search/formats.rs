@@ -4,9 +4,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use klog_blackbox::{Finding, Goal, Report, told};
-use klog_check::cli::formats::ci::{Case, CaseResult};
-use klog_check::cli::formats::colourize;
-use klog_check::screen::{WIDTH, next_command, table_width};
+use klog_terminal::ci::{Case, CaseResult};
+use klog_terminal::colour::colourize;
+use klog_terminal::screen::{WIDTH, next_command, table_width};
 use serde_json::json;
 
 use crate::cli::results::{Format, Results};

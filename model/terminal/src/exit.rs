@@ -1,4 +1,4 @@
-//! The exit codes. [`super::verdict`] decides which one a search gets.
+//! The exit codes.
 
 /// One line that says what is wrong and what to do.
 pub type UsageError = String;

@@ -1,5 +1,4 @@
 //! Prints a long command's progress to standard error after 1, 2, 5 and 10 seconds, then every 10.
-//! A search that knows its states has the richer lines of `progress`.
 
 use std::fmt::Display;
 use std::sync::mpsc::{self, RecvTimeoutError};

@@ -21,10 +21,8 @@ mod partition;
 mod properties;
 pub mod security;
 pub mod server;
-pub mod storage;
-#[cfg_attr(not(test), forbid(clippy::disallowed_methods))]
-pub mod wire;
 pub mod witness;
 
 #[doc(inline)]
 pub use klog_core::{controller, replica, types};
+pub use {klog_storage as storage, klog_wire as wire};

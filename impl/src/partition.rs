@@ -11,7 +11,7 @@ pub mod records;
 use crate::replica::io::{BatchShape, LogShape, ReplicaEffect, ReplicaInput, RequestId};
 use crate::replica::{self, Replica};
 use crate::storage::disk::Disk;
-use crate::storage::log::batch::BatchHeader;
+use crate::storage::log::batch::{self, BatchHeader};
 use crate::storage::log::{EpochStart, Log, LogError};
 use crate::types::{BrokerId, Epoch, Offset};
 use crate::witness::Watch;
@@ -204,7 +204,7 @@ impl<D: Disk> Partition<D> {
         assert_eq!(base, self.log.leo(), "log end of core and log");
 
         self.log.append_verified(bytes, records, epoch)?;
-        for header in records::headers(bytes) {
+        for header in batch::headers(bytes) {
             self.producers.append(&BatchHeader { base_offset: base, ..header }, self.replica.hw());
         }
         Ok(())
@@ -225,7 +225,7 @@ impl<D: Disk> Partition<D> {
 
         let mut next = self.log.leo();
         self.log.append_fetched(selected)?;
-        for header in records::headers(selected) {
+        for header in batch::headers(selected) {
             // The cleaner may have removed a producer's last batch from this gap.
             if header.base_offset > next {
                 self.producers.note_gap(self.log.start(), header.base_offset);

@@ -25,15 +25,6 @@ pub struct BatchSpan {
 /// The byte position of a corrupt batch, and what is wrong with it.
 pub type Corruption = (u64, BatchError);
 
-/// The headers of validated batches.
-pub fn headers(mut bytes: &[u8]) -> impl Iterator<Item = BatchHeader> {
-    std::iter::from_fn(move || {
-        let header = BatchHeader::decode(bytes).ok()?;
-        bytes = bytes.get(header.bytes as usize..)?;
-        Some(header)
-    })
-}
-
 /// Returns the batches of a fetch response, after verifying their checksums. A partial batch at the
 /// end is ignored, because a leader may cut off the records at any byte. The first batch, however,
 /// must be complete (KIP-74).

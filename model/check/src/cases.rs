@@ -301,7 +301,7 @@ const TRUNCATION: &[Case] = &[
         title: "recovery treats epoch 0 as undefined and omits it from the rebuilt epoch cache",
         report: "KAFKA-10432",
         how: Coverage::Test(
-            "impl/src/storage/log/tests/suite.rs::\
+            "impl/storage/src/log/tests/suite.rs::\
              epochs_are_stored_before_records_and_truncated_with_them",
         ),
     },
@@ -319,7 +319,7 @@ const TRUNCATION: &[Case] = &[
         title: "a crash while the epoch checkpoint is truncated leaves a torn file",
         report: "KAFKA-15046, KAFKA-16541",
         how: Coverage::Test(
-            "impl/src/storage/log/tests/faults.rs::\
+            "impl/storage/src/log/tests/faults.rs::\
              a_multi_segment_truncation_is_atomic_at_every_failure_point",
         ),
     },
@@ -629,7 +629,7 @@ const HIGH_WATERMARK: &[Case] = &[
         title: "a restart ends the index at the confirmed offset, and assigns later offsets twice",
         report: "RocketMQ #6609, RocketMQ #7689",
         how: Coverage::Test(
-            "impl/src/storage/log/tests/histories.rs::\
+            "impl/storage/src/log/tests/histories.rs::\
              every_three_step_history_matches_the_oracle_in_a_directory",
         ),
     },
@@ -649,7 +649,7 @@ const STORAGE: &[Case] = &[
         title: "recovery treats data that it has only read as flushed",
         report: "KAFKA-10101",
         how: Coverage::Test(
-            "impl/src/storage/log/tests/histories.rs::\
+            "impl/storage/src/log/tests/histories.rs::\
              every_four_step_history_matches_the_oracle_in_many_segments",
         ),
     },
@@ -658,7 +658,7 @@ const STORAGE: &[Case] = &[
         title: "a flushed file vanishes in a power loss, as its directory entry was not durable",
         report: "KAFKA-3968, KAFKA-1539",
         how: Coverage::Test(
-            "impl/src/storage/log/tests/faults.rs::\
+            "impl/storage/src/log/tests/faults.rs::\
              an_append_leaves_whole_batches_at_every_failure_point",
         ),
     },
@@ -685,7 +685,7 @@ const STORAGE: &[Case] = &[
         title: "a torn last record keeps the server from starting",
         report: "Fluss #2941, Fluss #3009, etcd #6515, etcd #5230",
         how: Coverage::Test(
-            "impl/src/storage/log/tests/recovery.rs::\
+            "impl/storage/src/log/tests/recovery.rs::\
              a_tail_torn_at_any_byte_is_truncated_in_a_directory",
         ),
     },
@@ -703,7 +703,7 @@ const STORAGE: &[Case] = &[
         code: "B83",
         title: "after a failed write the next one succeeds and leaves a hole",
         report: "KAFKA-10778",
-        how: Coverage::Test("impl/src/storage/log/tests/faults.rs::a_full_disk_leaves_no_hole"),
+        how: Coverage::Test("impl/storage/src/log/tests/faults.rs::a_full_disk_leaves_no_hole"),
     },
     Case {
         code: "B86",
@@ -716,7 +716,7 @@ const STORAGE: &[Case] = &[
         title: "truncating at a segment's base offset leaves a duplicate segment or a bad index",
         report: "KAFKA-19407, KAFKA-6492, KAFKA-12153",
         how: Coverage::Test(
-            "impl/src/storage/log/tests/suite.rs::truncation_works_at_every_offset",
+            "impl/storage/src/log/tests/suite.rs::truncation_works_at_every_offset",
         ),
     },
     Case {
@@ -724,7 +724,7 @@ const STORAGE: &[Case] = &[
         title: "one flipped bit silently drops all later records",
         report: "NATS #7549",
         how: Coverage::Test(
-            "impl/src/storage/log/tests/recovery.rs::\
+            "impl/storage/src/log/tests/recovery.rs::\
              every_flipped_bit_in_the_middle_is_an_error_in_memory",
         ),
     },
@@ -737,7 +737,7 @@ const RETRIES: &[Case] = &[
         report: "KAFKA-6683",
         how: Coverage::NotHere {
             why: "a producer's state is updated only after the append has succeeded",
-            nearest: "impl/src/storage/log/tests/suite.rs::a_rejected_batch_writes_nothing",
+            nearest: "impl/storage/src/log/tests/suite.rs::a_rejected_batch_writes_nothing",
         },
     },
     Case {
@@ -746,7 +746,7 @@ const RETRIES: &[Case] = &[
         report: "KAFKA-6003",
         how: Coverage::NotHere {
             why: "a follower does not check producers' sequence numbers",
-            nearest: "impl/src/storage/log/tests/suite.rs::\
+            nearest: "impl/storage/src/log/tests/suite.rs::\
              a_follower_appends_the_leaders_bytes_unchanged",
         },
     },
@@ -849,7 +849,7 @@ const CLOCKS_AND_WIRE: &[Case] = &[
         title: "memory is allocated from a length on the wire before the bytes have arrived",
         report: "KAFKA-2878, kafka-protocol-rs #152, kafka-go #1439, ydb #50358, mockforge #752",
         how: Coverage::Test(
-            "impl/src/wire/tests/hostile.rs::b109_huge_counts_stay_in_bounds_at_every_position",
+            "impl/wire/src/tests/hostile.rs::b109_huge_counts_stay_in_bounds_at_every_position",
         ),
     },
     Case {

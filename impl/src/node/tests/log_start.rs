@@ -213,7 +213,7 @@ fn a_follower_in_sync_keeps_its_producers_when_every_record_is_deleted() {
 #[test]
 fn a_log_ends_where_it_is_truncated_even_within_a_batch() {
     for start in [0, 3, 4] {
-        let (mut log, _) = Log::open(MemDisk::default(), LogConfig::default()).unwrap();
+        let (mut log, _) = Log::open((*MemDisk::default()).clone(), LogConfig::default()).unwrap();
         log.append_leader(&batch_of(2), Offset(0), Epoch(0)).unwrap();
         log.append_leader(&batch_of(4), Offset(2), Epoch(0)).unwrap();
 

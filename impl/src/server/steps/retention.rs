@@ -7,10 +7,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::times::Times;
-use crate::partition::{Payload, records};
+use crate::partition::Payload;
 use crate::server::settings::{Cleanup, PER_MILLION, TopicConfig};
 use crate::storage::disk::Disk;
-use crate::storage::log::batch::BatchHeader;
+use crate::storage::log::batch::{self, BatchHeader};
 use crate::storage::log::cleaner::{Cleaned, Cleaning, Policy};
 use crate::storage::log::{Log, LogError};
 use crate::types::Offset;
@@ -91,7 +91,7 @@ impl Retention {
         if log.leo() > leo_before {
             // A produced batch has no offsets in the payload, because the append assigned them.
             let is_produced = matches!(payload, Payload::Produced { .. });
-            for header in records::headers(payload.bytes()) {
+            for header in batch::headers(payload.bytes()) {
                 let base_offset = if is_produced { leo_before } else { header.base_offset };
                 let header = BatchHeader { base_offset, ..header };
                 if header.next_offset() <= log.leo() {

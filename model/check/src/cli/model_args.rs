@@ -3,7 +3,6 @@
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
-use clap::builder::RangedI64ValueParser;
 use clap::{Args as ClapArgs, ValueEnum};
 use klog_model::{PLAIN, Protocol};
 use klog_search::failure::Failure;

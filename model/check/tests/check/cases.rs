@@ -117,7 +117,7 @@ fn every_name_in_the_table_exists_and_every_absence_has_a_reason() {
 fn a_case_that_says_nothing_true_is_found() {
     let any = cases().next().expect("a case");
     let case = |how| Case { code: "X0", how, ..*any };
-    let test = "impl/src/storage/log/tests/suite.rs::truncation_works_at_every_offset";
+    let test = "impl/storage/src/log/tests/suite.rs::truncation_works_at_every_offset";
 
     // Each of these names something that exists.
     let good = [
@@ -136,9 +136,9 @@ fn a_case_that_says_nothing_true_is_found() {
     let bad = [
         Coverage::Fault(Fault::KeepProgressOfNonIsr),
         Coverage::Script("kip279"),
-        Coverage::Test("impl/src/storage/log/tests/suite.rs::put"),
-        Coverage::Test("impl/src/storage/log/tests/suite.rs::truncation_works"),
-        Coverage::Test("impl/src/storage/log/tests/gone.rs::truncation_works_at_every_offset"),
+        Coverage::Test("impl/storage/src/log/tests/suite.rs::put"),
+        Coverage::Test("impl/storage/src/log/tests/suite.rs::truncation_works"),
+        Coverage::Test("impl/storage/src/log/tests/gone.rs::truncation_works_at_every_offset"),
         Coverage::Test("truncation_works_at_every_offset"),
         Coverage::NotHere { why: "", nearest: "B01" },
         Coverage::NotHere { why: "a reason", nearest: "X0" },

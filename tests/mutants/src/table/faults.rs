@@ -112,24 +112,24 @@ rows! {
         }";
 
     // The file keeps the truncated bytes until the next append.
-    "truncation-not-durable" "impl/src/storage/log.rs"
+    "truncation-not-durable" "impl/storage/src/log.rs"
         "disk.truncate(&segment.log_name, position)?;
         disk.sync_file(&segment.log_name)?;" =>
         "if !$on || several { $was }";
-    "truncation-not-durable" "impl/src/storage/log.rs"
+    "truncation-not-durable" "impl/storage/src/log.rs"
         "self.disk.append(&segment.log_name, bytes)?;" =>
         "if $on { self.disk.truncate(&segment.log_name, segment.bytes)?; } $was";
 
-    "stale-checkpoint" "impl/src/storage/log.rs"
+    "stale-checkpoint" "impl/storage/src/log.rs"
         "if to < self.checkpointed_end" => "$was && !$on";
-    "stale-checkpoint" "impl/src/storage/data.rs"
+    "stale-checkpoint" "impl/storage/src/data.rs"
         "self.checkpoint(logs)?;\n        for disk" =>
         "if !$on { self.checkpoint(logs)?; } for disk";
 
     "elect-past-emptied-log" "impl/core/src/controller/former.rs"
         "let doubts_longer = self.safeguards.is_some()" => "$was && !$on";
 
-    "flush-result-without-epoch" "impl/src/storage/log.rs"
+    "flush-result-without-epoch" "impl/storage/src/log.rs"
         "self.flushes.iter_mut().for_each(|flush| flush.1 = flush.1.min(self.leo));" =>
         "if !$on { $was }";
 
@@ -420,9 +420,9 @@ rows! {
     "checkpoint-past-log-end" "impl/core/src/replica/log_state.rs"
         "hw_checkpoint.unwrap_or(start).clamp(start, leo)" =>
         "hw_checkpoint.unwrap_or(start).max(start)";
-    "checkpoint-past-log-end" "impl/src/storage/data/folder.rs"
+    "checkpoint-past-log-end" "impl/storage/src/data/folder.rs"
         "known.clamp(log.start(), log.leo())" => "known.max(log.start())";
-    "checkpoint-past-log-end" "impl/src/storage/data.rs"
+    "checkpoint-past-log-end" "impl/storage/src/data.rs"
         "|opened| (&mut opened.log, opened.high_watermark)" =>
         "|opened| {
             let end = if $on { opened.log.leo() } else { opened.high_watermark };

@@ -8,13 +8,13 @@ rows! {
     "log-start-within-a-diverged-batch" "impl/core/src/replica/follower.rs"
         "leader_start == Some(log.leo)" => "false";
 
-    "acknowledged-on-own-disk" "impl/src/storage/data/acknowledged.rs"
+    "acknowledged-on-own-disk" "impl/storage/src/data/acknowledged.rs"
         "root.system().memory()?" => "(if $on { root.root().to_owned() } else { $was })";
 
     "voter-trusts-its-disk" "impl/quorum/src/note.rs"
         "-> Comparison {" => "$was if $on { return Comparison::Reached; }";
 
-    "hole-in-unflushed-records" "impl/src/storage/data/folder.rs"
+    "hole-in-unflushed-records" "impl/storage/src/data/folder.rs"
         "|| survey.is_hole" => "$was && !$on";
 
     "fetch-over-its-limit" "impl/src/server/steps/exchange.rs"
@@ -49,13 +49,13 @@ rows! {
     "full-brokers-take-turns" "impl/src/server/steps/hosted/room.rs"
         "!(may_delete || may_compact || is_needed)" => "false";
 
-    "epoch-without-its-last-batch" "impl/src/storage/log/cleaner.rs"
+    "epoch-without-its-last-batch" "impl/storage/src/log/cleaner.rs"
         "self.epoch_starts.contains(&offsets.end)" => "false";
 
     "leader-copies-without-room" "impl/src/server/steps/hosted/room.rs"
         "self.has_room_to_apply(&image.partition, notice)" => "true";
 
-    "log-ends-in-a-gap" "impl/src/storage/log.rs"
+    "log-ends-in-a-gap" "impl/storage/src/log.rs"
         "self.fill_up_to(offset)?;" =>
         "let rolled = self.roll(offset);
         self.fence_on_error(rolled)?;";

@@ -117,24 +117,21 @@ pub(super) enum Kept {
     },
 }
 
-impl Provisional {
-    /// Whether a leader that may lack committed records has been elected since the truncation.
-    fn may_be_last_copy(&self, keeping: Option<Keeping>) -> bool {
-        // Without an unclean election, `unclean` is `None`, which is never the greater.
-        keeping.is_some_and(|keeping| keeping.unclean > self.truncated_in)
-    }
+/// Whether a leader that may lack committed records has been elected since the truncation.
+fn may_be_last_copy(copy: &Provisional, keeping: Option<Keeping>) -> bool {
+    // Without an unclean election, `unclean` is `None`, which is never the greater.
+    keeping.is_some_and(|keeping| keeping.unclean > copy.truncated_in)
+}
 
-    /// Whether the replica has the records again, or knows that they can never be committed.
-    fn is_obsolete(&self, replica: &Replica) -> bool {
-        let Range { start, end } = self.stray.offsets;
-        let epoch_now = replica.log().epochs.epoch_for_offset(start);
-        // If a record of another epoch is committed at the copy's first offset, the copied records
-        // can never be committed. If the high watermark has passed the whole copy, each of its
-        // offsets has its final record.
-        let is_replaced =
-            replica.hw() > start && epoch_now.is_some() && epoch_now != self.first_epoch;
-        is_replaced || replica.hw() >= end
-    }
+/// Whether the replica has the records again, or knows that they can never be committed.
+fn is_obsolete(copy: &Provisional, replica: &Replica) -> bool {
+    let Range { start, end } = copy.stray.offsets;
+    let epoch_now = replica.log().epochs.epoch_for_offset(start);
+    // If a record of another epoch is committed at the copy's first offset, the copied records
+    // can never be committed. If the high watermark has passed the whole copy, each of its
+    // offsets has its final record.
+    let is_replaced = replica.hw() > start && epoch_now.is_some() && epoch_now != copy.first_epoch;
+    is_replaced || replica.hw() >= end
 }
 
 impl<D: Disk> Hosted<D> {
@@ -144,7 +141,7 @@ impl<D: Disk> Hosted<D> {
             // This yields a copy that stays for the operator, and skips any other.
             let stray = match kept {
                 Kept::SetAside(stray) => stray,
-                Kept::Provisional { copy, .. } if copy.may_be_last_copy(self.keeping) => {
+                Kept::Provisional { copy, .. } if may_be_last_copy(&copy, self.keeping) => {
                     let Some(directory) = self.log().disk().directory() else { continue };
                     let handed_over = copy.hand_over(directory);
                     let Some(stray) = self.or_note_failure(handed_over) else { continue };
@@ -152,7 +149,8 @@ impl<D: Disk> Hosted<D> {
                 }
                 Kept::Provisional { copy, first_seen_ms } => {
                     let since_ms = first_seen_ms.unwrap_or(round.now_ms);
-                    if copy.is_obsolete(self.replica()) || self.has_expired(round.now_ms - since_ms)
+                    if is_obsolete(&copy, self.replica())
+                        || self.has_expired(round.now_ms - since_ms)
                     {
                         self.remove_copy(&copy.stray);
                     } else {

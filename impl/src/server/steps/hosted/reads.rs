@@ -3,12 +3,12 @@
 //! The core decides which offsets a request may read, and this file then reads the records.
 
 use super::{FollowerStart, Hosted};
-use crate::partition::records::headers;
 use crate::replica::io::{
     FetchRequest, OffsetSpec, ReadRange, ReplicaEffect, ReplicaInput, RequestId,
 };
 use crate::server::steps::parts::{Fetched, Handle, Lookup, Outcome, Output, Piece, Round, Slot};
 use crate::storage::disk::Disk;
+use crate::storage::log::batch::headers;
 use crate::storage::log::{Extent, LogError};
 use crate::types::{Epoch, ErrorCode, Offset};
 use crate::wire;

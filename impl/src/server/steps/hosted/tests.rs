@@ -101,7 +101,7 @@ fn response(error: ErrorCode, start: u64, end: Option<u64>) -> FetchResponse {
 
 #[test]
 fn a_report_claims_no_epoch_for_a_gap_at_the_log_start() {
-    let open = || Log::open(MemDisk::default(), LogConfig::default()).unwrap().0;
+    let open = || Log::open(FsDisk::clone(&MemDisk::default()), LogConfig::default()).unwrap().0;
     let mut leader = open();
     let mut log = open();
 
@@ -231,7 +231,7 @@ fn a_truncated_record_is_kept_until_it_cannot_be_the_last_copy_of_a_committed_on
 
 #[test]
 fn a_replica_flushes_while_another_may_be_removed_for_it() {
-    let mut log = Log::open(MemDisk::default(), LogConfig::default()).unwrap().0;
+    let mut log = Log::open(FsDisk::clone(&MemDisk::default()), LogConfig::default()).unwrap().0;
     log.append_leader(&batch::build(&[NewRecord::default()]).unwrap(), Offset(0), Epoch(0))
         .unwrap();
 

@@ -7,12 +7,12 @@ use klog_host::Files;
 
 use super::Hosted;
 use crate::partition::Partition;
-use crate::partition::records::headers;
 use crate::replica::io::ReplicaInput;
 use crate::server::settings::TopicConfig;
 use crate::server::steps::parts::{Event, Output, Round};
 use crate::server::steps::retention::{CleaningJob, CleaningResult};
 use crate::storage::disk::Disk;
+use crate::storage::log::batch::headers;
 use crate::storage::log::cleaner::Policy;
 use crate::storage::log::{Closing, Flush, LogError};
 use crate::types::Offset;

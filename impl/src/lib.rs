@@ -18,10 +18,10 @@ mod groups;
 #[cfg_attr(not(test), forbid(clippy::disallowed_methods))]
 pub mod node;
 mod partition;
+pub mod process_log;
 mod properties;
 pub mod security;
 pub mod server;
-pub mod witness;
 
 #[doc(inline)]
 pub use klog_core::{controller, replica, types};

@@ -21,8 +21,9 @@ use klog::cli::operator::{
     OperatorError, consume, describe, elect, may_stop, produce, quorum, topic,
 };
 use klog::security::scram;
+use klog::server::ServerError;
+use klog::server::command;
 use klog::server::console::STANDARD_ERROR;
-use klog::server::{ServerError, command};
 use klog::storage::data::{DataError, LogDirs, Options, Started, layout};
 use klog::storage::disk::{Disk as _, FsDisk, raise_file_limit};
 use klog::storage::log::{LogError, checkpoint, holds_records};

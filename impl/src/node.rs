@@ -26,6 +26,7 @@ pub use sent::InFlightRequest;
 use std::collections::BTreeMap;
 use std::fmt;
 
+use crate::process_log::PartitionId;
 use crate::replica::io::{MetadataImage, Notice, ReplicaInput};
 use crate::replica::{self, Replica};
 use crate::server::steps::exchange::Exchange;
@@ -36,7 +37,6 @@ use crate::storage::disk::FsDisk;
 use crate::storage::log::{Log, LogConfig};
 use crate::types::{BrokerId, Offset};
 use crate::wire::TopicId;
-use crate::witness::PartitionId;
 use sent::InFlight;
 
 /// The time used by calls that have no `now_ms`. It is earlier than every deadline.

@@ -8,13 +8,13 @@
 mod producers;
 pub mod records;
 
+use crate::process_log::Watch;
 use crate::replica::io::{BatchShape, LogShape, ReplicaEffect, ReplicaInput, RequestId};
 use crate::replica::{self, Replica};
 use crate::storage::disk::Disk;
 use crate::storage::log::batch::{self, BatchHeader};
 use crate::storage::log::{EpochStart, Log, LogError};
 use crate::types::{BrokerId, Epoch, Offset};
-use crate::witness::Watch;
 pub use producers::Producers;
 use records::{BatchSpan, Rejection};
 

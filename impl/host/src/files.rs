@@ -58,7 +58,7 @@ pub struct Boot {
 /// A disk's *reserve* is some files that only take up space, and that can be deleted to complete a
 /// write. The variants are ordered from the least room to the most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Room {
+pub enum DiskSpace {
     /// Only what keeps the broker running.
     None,
     /// The disk is full, but small writes can draw on a reserve.
@@ -183,8 +183,8 @@ pub trait Files: Debug + Send + Sync + UnwindSafe + RefUnwindSafe {
     fn space(&self, directory: &Path) -> io::Result<[u64; 2]>;
 
     /// Returns what earlier writes have shown of the disk that holds `directory`. It never blocks.
-    fn room(&self, _directory: &Path) -> Room {
-        Room::Enough
+    fn disk_space(&self, _directory: &Path) -> DiskSpace {
+        DiskSpace::Enough
     }
 
     /// Returns whether this many bytes fit into `directory`, after freeing what may be freed.

@@ -19,7 +19,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use pin_project_lite::pin_project;
 
-pub use files::{Boot, Entry, File, Files, Held, Open, Room, Stamp};
+pub use files::{Boot, DiskSpace, Entry, File, Files, Held, Open, Stamp};
 pub use limit::Limit;
 pub use net::{Listener, Socket};
 pub use pulse::{AtWork, Pulse};

@@ -18,9 +18,9 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tokio::sync::Notify;
 
 use crate::folder::{CATCHING_UP, IDS, RESTORED};
+use crate::folder_ids::Memory;
 use crate::lock::lock;
 use crate::log::LogStore;
-use crate::memory::Memory;
 use crate::messages::{Doubt, Failed, Mark, NOBODY, Request};
 use crate::position::Position;
 use crate::writer::Write;

@@ -158,7 +158,7 @@ pub async fn pre_vote(
 
     let mut response = voter.raft.pre_vote(request).await.map_err(unknown)?;
     // A voter that has just voted lets that election finish before it supports another.
-    if !voter.network.truce.may_grant() {
+    if !voter.network.backoff.may_grant() {
         response.vote_granted = false;
     }
     // If both stand at once, the one with the lower id goes first.

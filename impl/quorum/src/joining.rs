@@ -13,7 +13,7 @@
 //!
 //! If no member has voted or has an entry, the quorum is new. Otherwise, if a majority is in doubt,
 //! a committed entry may have no copy left, and a new history begins from the best surviving log
-//! (`recovery.rs`). That waits for the operator if most are empty, or an observer knows more.
+//! (`new_history.rs`). That waits for the operator if most are empty, or an observer knows more.
 //!
 //! An unverified member waits briefly for all voters, and then makes do with a majority. If it is
 //! configured to be strict, that majority must not include itself (`majority.rs`).
@@ -30,9 +30,9 @@ use openraft::raft::VoteRequest;
 
 use crate::lock::lock;
 use crate::messages::{Change, NOBODY, Request, Response};
+use crate::new_history::{self, Cause, LOST_TERMS};
 use crate::peer::RETRY;
 use crate::position::Position;
-use crate::recovery::{self, Cause, LOST_TERMS};
 use crate::runtime::{Instant, sleep, timeout};
 use crate::survey::{Survey, ask};
 use crate::types::Vote;
@@ -262,7 +262,7 @@ async fn decide(voter: &Arc<Voter>, earlier: &Survey, round: &Survey) -> Result<
     let awaited =
         "most voters are restored, so it waits until the first voter begins a new history";
     if round.voters.contains_key(&voter.id)
-        && let Err(why) = recovery::recover(voter, Cause::Restore, is_forwarded).await
+        && let Err(why) = new_history::recover(voter, Cause::Restore, is_forwarded).await
     {
         return Err(format!("{awaited}: {why}"));
     }
@@ -291,7 +291,7 @@ async fn await_operator(voter: &Arc<Voter>, round: &Survey) -> String {
     if accepts_loss
         && round.voters.contains_key(&voter.id)
         && let Err(why) =
-            recovery::recover(voter, Cause::Operator { accepts_loss }, is_forwarded).await
+            new_history::recover(voter, Cause::Operator { accepts_loss }, is_forwarded).await
     {
         return format!("it cannot recover from the loss of most voters: {why}");
     }

@@ -7,7 +7,7 @@
 //! [`Host`](klog_host::Host). Its work runs in tasks of that host, so any executor may poll the
 //! futures of a [`Quorum`].
 //!
-//! Each file uses only those below it:
+//! From the top down:
 //!
 //! | file | job |
 //! |---|---|
@@ -17,10 +17,10 @@
 //! | `run.rs` | startup, background tasks and fatal errors |
 //! | `joining.rs` | joins as an observer, and catches up after a folder was lost |
 //! | `majority.rs` | the strict rule for catching up after a reboot |
-//! | `asking.rs` | sends a request to the leader |
+//! | `leader_client.rs` | sends a request to the leader |
 //! | `port.rs` | the listener |
-//! | `answer.rs` | responds to a request |
-//! | `recovery.rs` | begins a new history after most voters were lost or restored |
+//! | `handlers.rs` | responds to a request |
+//! | `new_history.rs` | begins a new history after most voters were lost or restored |
 //! | `members.rs` | describes and changes the membership |
 //! | `observers.rs` | gives the observers time to show up, after voters have lost their folders |
 //! | `survey.rs` | asks the other members what their folders hold |
@@ -36,11 +36,11 @@
 //! | `admission.rs` | keeps a member out of Raft until it has caught up |
 //! | `stored.rs` | reads the folder at startup, and sets damage aside |
 //! | `bookmark.rs` | the entry count beside the broker's logs |
-//! | `memory.rs` | folder ids, and what the members have reported |
+//! | `folder_ids.rs` | folder ids, and what the members have reported |
 //! | `log.rs` | the vote and the entries |
 //! | `note.rs` | the position in the machine's memory, which reveals a disk that went back |
 //! | `position.rs` | a term and a last entry |
-//! | `truce.rs` | the backoff between elections |
+//! | `election_backoff.rs` | the backoff between elections |
 //! | `machine.rs` | the state machine and its snapshot |
 //! | `writer.rs` | the task that writes to the folder |
 //! | `folder.rs` | a member's files |
@@ -61,26 +61,28 @@
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 mod admission;
-mod answer;
-mod asking;
 mod bookmark;
 mod cluster;
 mod config;
 mod convert;
 mod election;
+mod election_backoff;
 mod encoding;
 mod folder;
+mod folder_ids;
+mod handlers;
 mod joining;
+mod leader_client;
 mod lock;
 mod log;
 mod machine;
 mod majority;
 mod marks;
 mod members;
-mod memory;
 mod messages;
 mod name;
 mod network;
+mod new_history;
 mod note;
 mod observers;
 mod operator;
@@ -92,7 +94,6 @@ mod position;
 mod precedence;
 mod quorum;
 mod record;
-mod recovery;
 mod run;
 mod runtime;
 mod scope;
@@ -102,7 +103,6 @@ mod stream;
 #[cfg(test)]
 mod suite;
 mod survey;
-mod truce;
 mod types;
 mod voter;
 mod wire;

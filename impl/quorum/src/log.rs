@@ -15,6 +15,7 @@ use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogIdOptionExt, LogState, RaftLogReader};
 use tokio::sync::{Notify, oneshot};
 
+use crate::election_backoff::ElectionBackoff;
 use crate::encoding::{Reader, invalid, put, put_entry, put_ids, put_log_id};
 use crate::folder::{CATCHING_UP, Folder, LOG, SNAPSHOT};
 use crate::lock::lock;
@@ -23,7 +24,6 @@ use crate::messages::EntryId;
 use crate::note::Note;
 use crate::position::Position;
 use crate::runtime::{Instant, sleep};
-use crate::truce::Truce;
 use crate::types::{self, Entry, LogId, Types, Vote};
 use crate::writer::{Done, Write, Writer, closed};
 
@@ -186,18 +186,18 @@ pub struct LogStore {
     log: Arc<Mutex<Log>>,
     pub note: Arc<Mutex<Note>>,
     pub writer: Writer,
-    pub truce: Arc<Truce>,
+    pub backoff: Arc<ElectionBackoff>,
     /// Notified on each append.
     pub grown: Arc<Notify>,
 }
 
 impl LogStore {
-    pub fn new(log: Log, note: Note, writer: Writer, truce: Truce) -> Self {
+    pub fn new(log: Log, note: Note, writer: Writer, backoff: ElectionBackoff) -> Self {
         Self {
             log: Arc::new(Mutex::new(log)),
             note: Arc::new(Mutex::new(note)),
             writer,
-            truce: Arc::new(truce),
+            backoff: Arc::new(backoff),
             grown: Arc::default(),
         }
     }
@@ -297,9 +297,9 @@ impl RaftLogStorage<Types> for LogStore {
         let began = Instant::now();
         self.write(change).await?;
         if vote.committed {
-            self.truce.end();
+            self.backoff.end();
         } else {
-            self.truce.begin(began.elapsed());
+            self.backoff.begin(began.elapsed());
         }
         Ok(())
     }

@@ -16,10 +16,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use openraft::raft::VoteRequest;
 
+use crate::election_backoff;
 use crate::messages::{NOBODY, Request};
 use crate::position::Position;
 use crate::survey::Survey;
-use crate::truce;
 use crate::types::Vote;
 use crate::voter::Voter;
 
@@ -27,7 +27,7 @@ use crate::voter::Voter;
 /// later. The member has been asking for `waited`, and has seen the `earlier` responses.
 pub async fn ask(voter: &Voter, earlier: &Survey, waited: Duration) -> Option<Position> {
     // This is the timeout of a vote request. After it, no candidate counts a forgotten vote.
-    let has_timed_out = waited > truce::LONGEST.max(voter.network.election_timeout);
+    let has_timed_out = waited > election_backoff::LONGEST.max(voter.network.election_timeout);
     // Returns the other voters that have responded, if they are a majority and no silent voter can
     // still be counting a vote.
     let majority_in = |survey: &Survey| {

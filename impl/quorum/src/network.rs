@@ -18,6 +18,7 @@ use openraft::raft::{
 };
 
 use crate::admission::Admission;
+use crate::election_backoff::{self, ElectionBackoff};
 use crate::encoding::put_entry;
 use crate::machine::Raft;
 use crate::messages::{Appended, Failed, Node, Request, Response, STOPPED};
@@ -25,7 +26,6 @@ use crate::peer::{Peer, RETRY};
 use crate::peers::Peers;
 use crate::precedence::Precedence;
 use crate::runtime::{Instant, sleep, spawn, timeout};
-use crate::truce::{self, Truce};
 use crate::types::{Snapshot, Types, Vote};
 
 /// The longest wait for a voter that still responds to pings, in election timeouts.
@@ -38,7 +38,7 @@ pub struct Network {
     pub raft: Arc<OnceLock<Weak<Raft>>>,
     pub election_timeout: Duration,
     pub precedence: Arc<Precedence>,
-    pub truce: Arc<Truce>,
+    pub backoff: Arc<ElectionBackoff>,
     pub admission: Arc<Admission>,
 }
 
@@ -216,7 +216,7 @@ impl RaftNetworkV2<Types> for Link {
 
         // This voter also ignores a grant while it lets a candidate with a lower id go first, and
         // during the backoff after its own last vote.
-        let may_stand = !self.network.precedence.is_given() && self.network.truce.may_stand();
+        let may_stand = !self.network.precedence.is_given() && self.network.backoff.may_stand();
         if is_late || !may_stand {
             response.vote_granted = false;
         }
@@ -230,7 +230,7 @@ impl RaftNetworkV2<Types> for Link {
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         // Extend the timeout, because the voter's flush can take longer. A late vote is still
         // useful, because it stays valid for its whole term.
-        let limit = self.network.election_timeout.max(truce::LONGEST);
+        let limit = self.network.election_timeout.max(election_backoff::LONGEST);
         self.ask_for_vote(Request::Vote(request.into()), limit).await
     }
 

@@ -195,7 +195,7 @@ impl Peer {
             let pinging = exchange(&mut stream, &Request::Ping, &[]);
             let Ok(Ok((_, pong))) = timeout(self.patience, pinging).await else { return };
             // The backoff between elections allows for this time.
-            self.caller.admission.log.truce.note_round_trip(self.id, sent.elapsed());
+            self.caller.admission.log.backoff.note_round_trip(self.id, sent.elapsed());
 
             // The response has the peer's durable mark. Remembering it lets this member notice
             // later if the peer returns with less.

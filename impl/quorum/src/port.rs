@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use klog_host::{Limit, Listener, Socket, race};
 
-use crate::answer::answer;
+use crate::handlers::answer;
 use crate::lock::lock;
 use crate::messages::{Hello, Node, Response, VERSION};
 use crate::peer::RETRY;

@@ -20,7 +20,7 @@ use crate::scope::Owner;
 use crate::sessions::Heard;
 use crate::voter::Voter;
 use crate::writer::{Failure, Write};
-use crate::{asking, election, folder, marks, run};
+use crate::{election, folder, leader_client, marks, run};
 
 /// The maximum size of a command.
 const COMMAND_BYTES: usize = 32 << 20;
@@ -325,7 +325,7 @@ impl Quorum {
         Box::pin(async move {
             let voter = voter.upgrade()?;
             let asking =
-                async { Some(asking::ask_leader(&voter, &request, &bytes, timeout).await) };
+                async { Some(leader_client::ask_leader(&voter, &request, &bytes, timeout).await) };
             let cancelled = async {
                 given_up.await.ok();
                 None

@@ -16,6 +16,7 @@ use tokio::sync::oneshot;
 
 use crate::admission::Admission;
 use crate::config::Config;
+use crate::election_backoff::ElectionBackoff;
 use crate::encoding::invalid;
 use crate::folder::SNAPSHOT;
 use crate::log::LogStore;
@@ -26,7 +27,6 @@ use crate::peers::Peers;
 use crate::runtime::{sleep, spawn};
 use crate::scope::{self, Lost, Owner};
 use crate::stored::{self, Stored};
-use crate::truce::Truce;
 use crate::types::Types;
 use crate::voter::Voter;
 use crate::writer::{self, Failure, Writer};
@@ -61,8 +61,8 @@ async fn recover_and_start(
         Machine::new(machine, image, first_voters.clone(), writer.clone(), failure.clone())
             .map_err(|error| invalid(format!("{}: cannot be restored: {error}", path.display())))?;
 
-    // The truce is a backoff after each vote, which lets an election on slow disks finish.
-    let log = LogStore::new(log, note, writer, Truce::new(config.election_timeout));
+    // A backoff after each vote lets an election on slow disks finish.
+    let log = LogStore::new(log, note, writer, ElectionBackoff::new(config.election_timeout));
     let admission = Arc::new(Admission::new(log, memory, is_verified, accepts_loss));
     admission.has_history.store(stored.has_history, Relaxed);
     // Members normally check on connecting that they have the same initial voters, and that the
@@ -121,7 +121,7 @@ async fn start(caller: Caller, machine: Machine, warnings: Vec<String>) -> io::R
         raft: Arc::default(),
         election_timeout,
         precedence: Arc::default(),
-        truce: log.truce.clone(),
+        backoff: log.backoff.clone(),
         admission,
     };
     let settings = Arc::new(settings(election_timeout).validate().map_err(io::Error::other)?);

@@ -20,9 +20,9 @@ use crate::encoding::invalid;
 use crate::folder::{
     CATCHING_UP, CLUSTER, Folder, IDS, LOG, ORIGIN, RESTORED, SNAPSHOT, is_damage,
 };
+use crate::folder_ids::Memory;
 use crate::log::Log;
 use crate::machine::Image;
-use crate::memory::Memory;
 use crate::messages::Doubt;
 use crate::note::{Comparison, Note};
 use crate::position::Position;

@@ -20,13 +20,13 @@ use openraft::{EntryPayload, RaftSnapshotBuilder as _, StorageError};
 use tempfile::TempDir;
 
 use crate::config::Config;
+use crate::election_backoff::ElectionBackoff;
 use crate::lock::lock;
 use crate::log::LogStore;
 use crate::machine::{Machine, StateMachine};
 use crate::os::os_host;
 use crate::run::open;
 use crate::scope::Owner;
-use crate::truce::Truce;
 use crate::types::{Command, Entry, Types, log_id, membership};
 use crate::writer::Failure;
 
@@ -88,11 +88,11 @@ impl Stores {
         lock(&self.0).push(folder);
 
         let failure = Failure::default();
-        let truce = Truce::new(config.election_timeout);
+        let backoff = ElectionBackoff::new(config.election_timeout);
         let (stored, writer) = open(config, failure.clone()).await?;
         let joined = Box::new(Joined::default());
         let machine = Machine::new(joined, stored.image, VOTERS.into(), writer.clone(), failure)?;
-        let mut log = LogStore::new(stored.log, stored.note, writer, truce);
+        let mut log = LogStore::new(stored.log, stored.note, writer, backoff);
         log.truncate_after(None).await?;
         Ok(((), log, machine))
     }

@@ -43,7 +43,7 @@ impl Catalog for OnePartition<'_> {
 }
 
 pub(super) fn round_at(now_ms: i64) -> Round<'static> {
-    Round { now_ms, wall_ms: now_ms, witness: None, out: Vec::new() }
+    Round { now_ms, wall_ms: now_ms, recorder: None, out: Vec::new() }
 }
 
 /// Decodes a request, and rejects it if its response might not fit in a frame.

@@ -5,7 +5,7 @@
 //! and its leader epoch.
 
 use crate::replica::io::BatchShape;
-use crate::storage::log::batch::{self, BatchError, BatchHeader};
+use crate::storage::log::batch::{self, BatchError};
 use crate::types::{Epoch, ErrorCode};
 
 /// Kafka's default of `message.max.bytes`.

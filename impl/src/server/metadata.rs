@@ -12,6 +12,7 @@
 //! lost.
 
 mod configs;
+pub(crate) mod deleted;
 mod tombstones;
 mod v2;
 mod v3;
@@ -28,6 +29,7 @@ use serde::{Deserialize, Serialize};
 
 use self::configs::Configs;
 pub(crate) use self::configs::{Edit, Edits, Profile};
+use self::deleted::Deleted;
 pub(crate) use self::tombstones::Purged;
 pub(crate) use self::v2::CommandV2;
 pub(crate) use self::v3::{CheckInputs, CommandV3};
@@ -37,17 +39,16 @@ use self::v6::MinIsr;
 pub(crate) use self::v6::{CommandV6, DEFAULT_MIN_ISR, MIN_ISR};
 pub(crate) use self::v7::CommandV7;
 pub(crate) use self::version::{LATEST_VERSION, Versioned};
-use super::deleted::Deleted;
 use super::settings::{Cleanup, Endpoint, TopicConfig};
 use crate::controller::{
     Controller, ControllerEffect, ControllerInput, MoveOutcome, ReassignmentError,
 };
+use crate::process_log::line::Unmodelled;
+use crate::process_log::{PartitionId, Recorder};
 use crate::replica::io::{AlterPartitionRequest, AlterPartitionResponse, BrokerImage, BrokerState};
 use crate::storage::data::layout::{TopicPartition, is_topic};
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode};
 use crate::wire::TopicId;
-use crate::witness::line::Unmodelled;
-use crate::witness::{PartitionId, Witness};
 
 /// The maximum number of partitions in a cluster.
 pub const MAX_PARTITIONS: usize = 10_000;
@@ -406,7 +407,7 @@ impl Metadata {
         &mut self,
         index: u64,
         command: Command,
-        witness: Option<&Witness>,
+        recorder: Option<&Recorder>,
     ) -> Result<Reply, Refusal> {
         self.index = index;
         match command {
@@ -419,20 +420,20 @@ impl Metadata {
                 // This older form of the command cannot name single partitions that may have lost
                 // records.
                 let not_intact = BTreeSet::new();
-                return self.register(broker, advertised, clean_shutdown, &not_intact, witness);
+                return self.register(broker, advertised, clean_shutdown, &not_intact, recorder);
             }
             Command::Fence { broker, epoch } if self.is(broker, epoch, |state| state != FENCED) => {
-                self.step_all_controllers(&ControllerInput::SessionExpired { broker }, witness);
+                self.step_all_controllers(&ControllerInput::SessionExpired { broker }, recorder);
             }
             Command::Unfence { broker, epoch }
                 if self.is(broker, epoch, |state| state == FENCED) =>
             {
-                self.step_all_controllers(&ControllerInput::Unfence { broker, epoch }, witness);
+                self.step_all_controllers(&ControllerInput::Unfence { broker, epoch }, recorder);
             }
             Command::ShutDown { broker, epoch }
                 if self.is(broker, epoch, |state| state == ACTIVE) =>
             {
-                self.step_all_controllers(&ControllerInput::ShutDown { broker, epoch }, witness);
+                self.step_all_controllers(&ControllerInput::ShutDown { broker, epoch }, recorder);
             }
             // A repeated or outdated command succeeds, and changes nothing.
             Command::Found { .. }
@@ -440,28 +441,28 @@ impl Metadata {
             | Command::Unfence { .. }
             | Command::ShutDown { .. } => {}
             Command::AlterPartitions(proposals) => {
-                let alter = |(id, request)| self.alter_partition(id, request, witness);
+                let alter = |(id, request)| self.alter_partition(id, request, recorder);
                 return Ok(Reply::Altered(proposals.into_iter().map(alter).collect()));
             }
             Command::CreateTopic { name, placement, config } => {
                 let min_isr = MinIsr::Fixed(config.min_isr);
-                return self.create_topic(&name, placement, config, min_isr, witness);
+                return self.create_topic(&name, placement, config, min_isr, recorder);
             }
             Command::AddPartitions { topic, from, placement } => {
-                self.add_partitions(topic, from, placement, witness)?;
+                self.add_partitions(topic, from, placement, recorder)?;
             }
-            Command::DeleteTopic { topic } => self.delete_topic(topic, witness)?,
+            Command::DeleteTopic { topic } => self.delete_topic(topic, recorder)?,
             Command::NewProducer => return Ok(Reply::Producer(self.producer_id(self.serial()))),
             Command::Reassign { partition, target } => {
-                self.reassign(partition, target.as_deref(), witness)?;
+                self.reassign(partition, target.as_deref(), recorder)?;
             }
-            Command::Adopt(legacy) => self.adopt(legacy, witness)?,
+            Command::Adopt(legacy) => self.adopt(legacy, recorder)?,
             Command::Configure { topic, values } => {
                 let edits = values.into_iter().map(|(name, value)| (name, Edit::Set(value)));
-                self.edit_topic(topic, &edits.collect(), witness)?;
+                self.edit_topic(topic, &edits.collect(), recorder)?;
             }
             Command::MoveLeader { partition, to } => {
-                return match self.step(partition, &ControllerInput::MoveLeader { to }, witness) {
+                return match self.step(partition, &ControllerInput::MoveLeader { to }, recorder) {
                     Some(ControllerEffect::AnswerMoveLeader { outcome, .. }) => {
                         Ok(Reply::Moved(outcome))
                     }
@@ -487,7 +488,7 @@ impl Metadata {
         advertised: Advertised,
         clean_shutdown: Option<BrokerEpoch>,
         not_intact: &BTreeSet<PartitionId>,
-        witness: Option<&Witness>,
+        recorder: Option<&Recorder>,
     ) -> Result<Reply, Refusal> {
         // Each process picks a random incarnation, so an equal one is the same process asking
         // again.
@@ -500,7 +501,7 @@ impl Metadata {
         self.registry.step(ControllerInput::Register { broker, clean_shutdown }, &mut Vec::new());
         for id in self.partition_ids() {
             let clean_shutdown = if not_intact.contains(&id) { None } else { clean_shutdown };
-            self.step(id, &ControllerInput::Register { broker, clean_shutdown }, witness);
+            self.step(id, &ControllerInput::Register { broker, clean_shutdown }, recorder);
         }
 
         // The registry issues a new broker epoch only if it accepts the registration.
@@ -516,11 +517,11 @@ impl Metadata {
         &mut self,
         id: PartitionId,
         request: AlterPartitionRequest,
-        witness: Option<&Witness>,
+        recorder: Option<&Recorder>,
     ) -> AlterPartitionResponse {
         let input = ControllerInput::AlterPartition { from: request.broker, request };
         let Some(ControllerEffect::AnswerAlterPartition { answer, .. }) =
-            self.step(id, &input, witness)
+            self.step(id, &input, recorder)
         else {
             return AlterPartitionResponse::Refused(ErrorCode::UnknownTopicId);
         };
@@ -543,7 +544,7 @@ impl Metadata {
         &mut self,
         id: PartitionId,
         target: Option<&[BrokerId]>,
-        witness: Option<&Witness>,
+        recorder: Option<&Recorder>,
     ) -> Result<(), Refusal> {
         // A partition's controller still lists brokers that have been unregistered, so it would
         // accept them as targets. Reject them here instead.
@@ -573,8 +574,8 @@ impl Metadata {
             return refuse(error, why.to_string());
         }
 
-        if let Some(witness) = witness {
-            witness.of(id).reassigned(index, target, &effects, controller);
+        if let Some(recorder) = recorder {
+            recorder.of(id).reassigned(index, target, &effects, controller);
         }
         let may_lose_records = true;
         self.note_election(id, &eligible, may_lose_records);
@@ -582,10 +583,10 @@ impl Metadata {
     }
 
     /// Passes an input about a broker to the registry and to every partition's controller.
-    fn step_all_controllers(&mut self, input: &ControllerInput, witness: Option<&Witness>) {
+    fn step_all_controllers(&mut self, input: &ControllerInput, recorder: Option<&Recorder>) {
         self.registry.step(input.clone(), &mut Vec::new());
         for id in self.partition_ids() {
-            self.step(id, input, witness);
+            self.step(id, input, recorder);
         }
     }
 
@@ -598,7 +599,7 @@ impl Metadata {
         &mut self,
         id: PartitionId,
         input: &ControllerInput,
-        witness: Option<&Witness>,
+        recorder: Option<&Recorder>,
     ) -> Option<ControllerEffect> {
         let index = self.index;
         let controller = self.controller_mut(id)?;
@@ -611,8 +612,8 @@ impl Metadata {
         let eligible = eligible(controller);
         let mut effects = Vec::new();
         controller.step(input.clone(), &mut effects);
-        if let Some(witness) = witness {
-            witness.of(id).decided(index, input, &effects, controller);
+        if let Some(recorder) = recorder {
+            recorder.of(id).decided(index, input, &effects, controller);
         }
 
         // An election by AlterPartition is always clean. It picks from the proposed ISR, whose new
@@ -671,7 +672,7 @@ impl Metadata {
         placement: Placement,
         config: TopicConfig,
         min_isr: MinIsr,
-        witness: Option<&Witness>,
+        recorder: Option<&Recorder>,
     ) -> Result<Reply, Refusal> {
         if name == "__cluster_metadata" {
             let message = "Kafka reserves it; take another name";
@@ -687,7 +688,7 @@ impl Metadata {
 
         let id = self.topic_id();
         let name = Arc::<str>::from(name);
-        let partitions = self.new_partitions((id, 0), placement, config, min_isr, witness)?;
+        let partitions = self.new_partitions((id, 0), placement, config, min_isr, recorder)?;
         self.names.insert(name.clone(), id);
         // A producer from before the deletion of a topic with this name may continue its sequence
         // here. Producer ids rise with the serial number, so this id covers all such producers.
@@ -695,7 +696,7 @@ impl Metadata {
         let topic = Topic { id, name, config, partitions, highest_earlier_producer };
         self.topics.insert(id, Arc::new(topic));
 
-        let created = self.enable_rules(id, 0, witness);
+        let created = self.enable_rules(id, 0, recorder);
         // Tell the new controllers that none of their records has been deleted yet.
         self.note_created(created);
         Ok(Reply::Created(id))
@@ -707,15 +708,15 @@ impl Metadata {
         &mut self,
         topic: TopicId,
         first: usize,
-        witness: Option<&Witness>,
+        recorder: Option<&Recorder>,
     ) -> Vec<PartitionId> {
         let ids: Vec<_> = self.topics[&topic].partition_ids().skip(first).collect();
 
         // These enable the rules of versions 2 to 5. Each does nothing below its version.
-        self.recover_by_logs(ids.clone(), witness);
-        self.safeguard(ids.clone(), witness);
-        self.record_starts(ids.clone(), witness);
-        self.keep_starts(ids.clone(), witness);
+        self.recover_by_logs(ids.clone(), recorder);
+        self.safeguard(ids.clone(), recorder);
+        self.record_starts(ids.clone(), recorder);
+        self.keep_starts(ids.clone(), recorder);
         ids
     }
 
@@ -733,7 +734,7 @@ impl Metadata {
         listed.map_or(self.last_deletion, |(_, serial)| *serial)
     }
 
-    fn delete_topic(&mut self, id: TopicId, witness: Option<&Witness>) -> Result<(), Refusal> {
+    fn delete_topic(&mut self, id: TopicId, recorder: Option<&Recorder>) -> Result<(), Refusal> {
         let name = self.topic_mut(id)?.name.clone();
         self.names.remove(&name);
         self.forget_values(id);
@@ -759,16 +760,16 @@ impl Metadata {
         deleted.drain(..deleted.len().saturating_sub(DELETIONS));
 
         let topic = self.topics.remove(&id);
-        if let (Some(topic), Some(witness)) = (topic, witness) {
+        if let (Some(topic), Some(recorder)) = (topic, recorder) {
             for partition in topic.partition_ids() {
-                witness.of(partition).deleted(self.index);
+                recorder.of(partition).deleted(self.index);
             }
         }
         Ok(())
     }
 
     /// Imports the topics of a Kafka broker, unless this cluster has ever had a topic.
-    fn adopt(&mut self, legacy: Legacy, witness: Option<&Witness>) -> Result<(), Refusal> {
+    fn adopt(&mut self, legacy: Legacy, recorder: Option<&Recorder>) -> Result<(), Refusal> {
         let is_retry = self.legacy.cluster_id == legacy.cluster_id;
         if is_retry {
             return Ok(());
@@ -792,9 +793,9 @@ impl Metadata {
                 highest_earlier_producer: legacy.next_producer_id,
             };
 
-            if let Some(witness) = witness {
+            if let Some(recorder) = recorder {
                 for partition in topic.partition_ids() {
-                    witness.of(partition).unmodelled(Unmodelled::Adopted);
+                    recorder.of(partition).unmodelled(Unmodelled::Adopted);
                 }
             }
             self.names.insert(topic.name.clone(), id);
@@ -810,7 +811,7 @@ impl Metadata {
         id: TopicId,
         from: usize,
         placement: Placement,
-        witness: Option<&Witness>,
+        recorder: Option<&Recorder>,
     ) -> Result<(), Refusal> {
         let topic = self.topic_mut(id)?;
         let count = topic.partitions.len();
@@ -820,9 +821,10 @@ impl Metadata {
         }
 
         let min_isr = self.min_isr_of(&self.topics[&id]);
-        let added = self.new_partitions((id, count as i32), placement, config, min_isr, witness)?;
+        let added =
+            self.new_partitions((id, count as i32), placement, config, min_isr, recorder)?;
         self.topic_mut(id)?.partitions.extend(added);
-        let created = self.enable_rules(id, count, witness);
+        let created = self.enable_rules(id, count, recorder);
         self.note_created(created);
         Ok(())
     }
@@ -834,7 +836,7 @@ impl Metadata {
         placement: Placement,
         config: TopicConfig,
         min_isr: MinIsr,
-        witness: Option<&Witness>,
+        recorder: Option<&Recorder>,
     ) -> Result<Vec<Arc<Controller>>, Refusal> {
         let mut partitions = Vec::new();
         for replicas in self.place(placement)? {
@@ -846,11 +848,11 @@ impl Metadata {
             partitions.push(Arc::new(controller.with_unclean_election(config.unclean)));
         }
 
-        if let Some(witness) = witness {
+        if let Some(recorder) = recorder {
             for (index, controller) in (first..).zip(&partitions) {
-                witness.of((topic, index)).created(self.index, controller);
+                recorder.of((topic, index)).created(self.index, controller);
                 if config.cleanup != Cleanup::Delete {
-                    witness.of((topic, index)).compactable(self.index);
+                    recorder.of((topic, index)).compactable(self.index);
                 }
             }
         }

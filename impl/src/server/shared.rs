@@ -1,5 +1,14 @@
 //! The state that all tasks of a broker share: host, quorum, metadata and the shards' inboxes.
 
+pub mod first_batches;
+pub mod frames;
+pub mod health;
+pub mod logging;
+pub mod metrics;
+pub mod repeated_warnings;
+pub mod responses;
+pub mod voter;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::io;
@@ -15,26 +24,26 @@ use klog_quorum::Quorum;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::oneshot;
 
+use self::first_batches::FirstBatches;
+use self::frames::{Frame, lock};
+use self::health::Health;
+use self::metrics::Metrics;
+use self::repeated_warnings::Repeats;
+use self::responses::Responses;
+use self::voter::Published;
 use super::error::ServerError;
-use super::first_batches::FirstBatches;
-use super::frames::{Frame, lock};
-use super::health::Health;
 use super::metadata::{Command, CommandV2, Metadata, Refusal, Reply, Topic, Versioned};
-use super::metrics::Metrics;
-use super::repeats::Repeats;
-use super::responses::Responses;
 use super::settings::Settings;
 use super::steps::coordinator::Question;
 use super::steps::fetcher::Answer;
 use super::steps::hosted::{Hosted, ProducersQuery, ProducersResponse};
 use super::steps::parts::{Proposal, Report, Ticket, Work};
-use super::voter::{self, Published};
 use crate::groups;
+use crate::process_log::{PartitionId, Recorder};
 use crate::replica::io::AlterPartitionResponse;
 use crate::storage::disk::FsDisk;
 use crate::storage::log::{Closing, snapshot};
 use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
-use crate::witness::{PartitionId, Witness};
 
 /// How often the start of a thread is retried, each time after closing a connection.
 const THREAD_ATTEMPTS: usize = 1000;
@@ -96,7 +105,7 @@ pub struct Shared {
     pub quorum: Quorum,
     pub metrics: Arc<Metrics>,
     pub health: Health,
-    pub witness: Option<Arc<Witness>>,
+    pub recorder: Option<Arc<Recorder>>,
     /// The open connections of clients and followers, by number.
     pub connections: Mutex<BTreeMap<u64, Arc<Responses>>>,
     /// A controlled shutdown has begun.
@@ -127,7 +136,7 @@ impl Shared {
         settings: Settings,
         [host, voter_host]: [Arc<dyn Host>; 2],
         config: klog_quorum::Config,
-        witness: Option<Arc<Witness>>,
+        recorder: Option<Arc<Recorder>>,
     ) -> Result<(Arc<Self>, Vec<Inbox>), ServerError> {
         let (shards, inboxes): (Vec<UnboundedSender<Mail>>, _) =
             (0..settings.shards).map(|_| mpsc::unbounded_channel()).unzip();
@@ -140,7 +149,7 @@ impl Shared {
             }
         };
         let published = Arc::new(Published::new(notify));
-        let quorum = voter::start(config, voter_host, &published, witness.clone()).await?;
+        let quorum = voter::start(config, voter_host, &published, recorder.clone()).await?;
 
         let shared = Self {
             health: Health::new(settings.shards),
@@ -148,7 +157,7 @@ impl Shared {
             host,
             quorum,
             metrics: Arc::new(Metrics::new()),
-            witness,
+            recorder,
             connections: Mutex::default(),
             is_leaving: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
@@ -350,8 +359,8 @@ impl Shared {
     pub fn failure(&self) -> Option<ServerError> {
         // Check for a failed write to the process log first. That failure aborts the writing task,
         // and would otherwise be reported as a panic.
-        if let Some(witness) = &self.witness
-            && let Some(why) = witness.failure()
+        if let Some(recorder) = &self.recorder
+            && let Some(why) = recorder.failure()
         {
             return Some(ServerError::Disk(why));
         }

@@ -26,7 +26,7 @@ use std::sync::Arc;
 
 use klog_core::types::{BrokerEpoch, Offset};
 use klog_host::os::OsFiles;
-use klog_host::{Files, Room};
+use klog_host::{DiskSpace, Files};
 use klog_wire::TopicId;
 
 use crate::disk::{Disk as _, DiskError, FsDisk, named_twice};
@@ -319,7 +319,7 @@ impl LogDirs {
         let is_legal = parse_directory(&name) == Some((partition.clone(), Purpose::Current));
         let is_new = !self.folders.iter().any(|folder| folder.has(&name));
         let folder = self.folders.iter_mut().min_by_key(|folder| {
-            let is_full = folder.root.room() < Room::Enough;
+            let is_full = folder.root.disk_space() < DiskSpace::Enough;
             (is_full, folder.checkpoints.len())
         });
         let Some(folder) = folder.filter(|_| is_legal && is_new) else {

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use klog_host::{Boot, Entry, File, Files, Held, Open, Room, Stamp};
+use klog_host::{Boot, DiskSpace, Entry, File, Files, Held, Open, Stamp};
 
 use super::disk::is_full;
 use super::log::SUMMARY_FILE;
@@ -203,15 +203,15 @@ impl Files for Protected {
     }
 
     /// A folder has enough room while its reserve is complete, and none once half of that is gone.
-    fn room(&self, directory: &Path) -> Room {
+    fn disk_space(&self, directory: &Path) -> DiskSpace {
         let used = |reserve: &Reserve| reserve.used.load(Ordering::Relaxed);
         if self.reserves.folders.iter().all(|reserve| used(reserve) == 0) {
-            return Room::Enough;
+            return DiskSpace::Enough;
         }
         match self.reserves.containing(directory).map_or(0, used) {
-            0 => Room::Enough,
-            used if used < PIECES / 2 => Room::Reserve,
-            _ => Room::None,
+            0 => DiskSpace::Enough,
+            used if used < PIECES / 2 => DiskSpace::Reserve,
+            _ => DiskSpace::None,
         }
     }
 

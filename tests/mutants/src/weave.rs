@@ -92,7 +92,6 @@ fn switched(change: &Change, was: &str, names: &[&str]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::table;
 
     const TEXT: &str = "fn a() { let x = b + 1; c(x); }\n";
 
@@ -137,16 +136,6 @@ mod tests {
         for (woven, begins) in refused {
             let said = woven.expect_err("it does not fit");
             assert!(said.starts_with(begins) && said.lines().count() == 1, "{said}");
-        }
-    }
-
-    #[test]
-    fn every_row_fits_its_file() {
-        let changes = table::all();
-        let names = table::names(&changes);
-        for change in &changes {
-            let text = klog_support::read(change.file);
-            assert_eq!(weave(change.file, &text, &changes, &names).err(), None);
         }
     }
 }

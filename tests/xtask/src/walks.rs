@@ -1,5 +1,5 @@
-//! `cargo xtask walks`: random walks must catch the known faults. Each fault gets one thread, and no
-//! scenario is chosen for it.
+//! `cargo xtask walks`: random walks must catch the known faults. Each fault gets one thread, and
+//! no scenario is chosen for it.
 //!
 //! For each fault, the goal that it violates and the length of the shortest path to that are known.
 

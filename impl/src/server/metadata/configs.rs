@@ -12,12 +12,12 @@ use serde::{Deserialize, Serialize};
 use super::v6::settled_replicas;
 use super::{DEFAULT_MIN_ISR, MIN_ISR, Metadata, MinIsr, Placement, Refusal, Reply, Topic, refuse};
 use crate::controller::Controller;
+use crate::process_log::Recorder;
 use crate::server::settings::{
     Cleanup, Intake, Kind, TopicConfig, TopicSetting, Values, checked, resolve,
 };
 use crate::types::{BrokerId, ErrorCode};
 use crate::wire::TopicId;
-use crate::witness::Witness;
 
 /// The settings that a broker announces to the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -204,10 +204,10 @@ impl Metadata {
     }
 
     /// Gives those topics today's default.
-    pub(super) fn end_former_min_isr(&mut self, witness: Option<&Witness>) {
+    pub(super) fn end_former_min_isr(&mut self, recorder: Option<&Recorder>) {
         for id in self.needlessly_former_min_isr() {
             Arc::make_mut(&mut self.configs).with_former_min_isr.remove(&id);
-            self.set_overrides(id, self.own_values(&self.topics[&id]), witness);
+            self.set_overrides(id, self.own_values(&self.topics[&id]), recorder);
         }
     }
 
@@ -217,7 +217,7 @@ impl Metadata {
         &mut self,
         broker: BrokerId,
         profile: Option<Profile>,
-        witness: Option<&Witness>,
+        recorder: Option<&Recorder>,
     ) {
         let profiles = &mut Arc::make_mut(&mut self.configs).profiles;
         match profile {
@@ -236,7 +236,7 @@ impl Metadata {
                 self.adopt_longest_retention(setting);
             }
         }
-        self.pass_defaults_on(witness);
+        self.pass_defaults_on(recorder);
     }
 
     /// Puts into effect the static default on which all brokers agree.
@@ -263,19 +263,19 @@ impl Metadata {
     pub(super) fn edit_defaults(
         &mut self,
         edits: &Edits,
-        witness: Option<&Witness>,
+        recorder: Option<&Recorder>,
     ) -> Result<(), Refusal> {
         let dynamic = self.edited(self.configs.dynamic.clone(), edits)?;
         Arc::make_mut(&mut self.configs).dynamic = dynamic;
-        self.pass_defaults_on(witness);
+        self.pass_defaults_on(recorder);
         Ok(())
     }
 
     /// Resolves every topic's settings again, after a change of the defaults.
-    fn pass_defaults_on(&mut self, witness: Option<&Witness>) {
+    fn pass_defaults_on(&mut self, recorder: Option<&Recorder>) {
         for (id, stored) in self.configs.topics.clone() {
             let (overrides, _) = &*stored;
-            self.set_overrides(id, overrides.clone(), witness);
+            self.set_overrides(id, overrides.clone(), recorder);
         }
     }
 
@@ -285,7 +285,7 @@ impl Metadata {
         name: &str,
         placement: Placement,
         edits: &Edits,
-        witness: Option<&Witness>,
+        recorder: Option<&Recorder>,
     ) -> Result<Reply, Refusal> {
         // If the very same name exists, `create_topic` refuses it with its own error.
         if !self.names.contains_key(name)
@@ -305,8 +305,8 @@ impl Metadata {
             MinIsr::Fixed(config.min_isr)
         };
 
-        let reply = self.create_topic(name, placement, config, min_isr, witness)?;
-        self.set_overrides(id, overrides, witness);
+        let reply = self.create_topic(name, placement, config, min_isr, recorder)?;
+        self.set_overrides(id, overrides, recorder);
         Ok(reply)
     }
 
@@ -314,12 +314,12 @@ impl Metadata {
         &mut self,
         id: TopicId,
         edits: &Edits,
-        witness: Option<&Witness>,
+        recorder: Option<&Recorder>,
     ) -> Result<(), Refusal> {
         // This refuses an unknown topic.
         self.topic_mut(id)?;
         let overrides = self.edited(self.own_values(&self.topics[&id]), edits)?;
-        self.set_overrides(id, overrides, witness);
+        self.set_overrides(id, overrides, recorder);
         Ok(())
     }
 
@@ -330,7 +330,7 @@ impl Metadata {
     }
 
     /// Stores a topic's overrides, and passes its effective settings to its controllers.
-    fn set_overrides(&mut self, id: TopicId, overrides: Values, witness: Option<&Witness>) {
+    fn set_overrides(&mut self, id: TopicId, overrides: Values, recorder: Option<&Recorder>) {
         if self.is_min_isr_set(&overrides) {
             Arc::make_mut(&mut self.configs).with_former_min_isr.remove(&id);
         }
@@ -343,14 +343,14 @@ impl Metadata {
         }
 
         if config != self.topics[&id].config {
-            self.set_config(id, config, witness);
+            self.set_config(id, config, recorder);
         }
-        self.fit_min_isr(id, witness);
+        self.fit_min_isr(id, recorder);
     }
 
     /// Stores a topic's effective settings, and tells its controllers whether an election may be
     /// unclean.
-    fn set_config(&mut self, id: TopicId, config: TopicConfig, witness: Option<&Witness>) {
+    fn set_config(&mut self, id: TopicId, config: TopicConfig, recorder: Option<&Recorder>) {
         let index = self.index;
         let topic = self.topic_mut(id).expect("it has settings");
         let before = std::mem::replace(&mut topic.config, config);
@@ -362,9 +362,9 @@ impl Metadata {
         // The process log must say that records may vanish by compaction from now on.
         let becomes_compacted =
             before.cleanup == Cleanup::Delete && config.cleanup != before.cleanup;
-        if becomes_compacted && let Some(witness) = witness {
+        if becomes_compacted && let Some(recorder) = recorder {
             for partition in topic.partition_ids() {
-                witness.of(partition).compactable(index);
+                recorder.of(partition).compactable(index);
             }
         }
     }

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Metadata;
+use crate::process_log::PartitionId;
 use crate::types::{Epoch, Offset, PartitionEpoch};
-use crate::witness::PartitionId;
 
 /// The prefix of a partition's log in which tombstones may be removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

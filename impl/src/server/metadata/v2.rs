@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{Edits, FENCED, Metadata, Placement, Profile, Refusal, Reply, refuse};
 use crate::controller::{ControllerInput, RecoveryInput};
+use crate::process_log::{PartitionId, Recorder};
 use crate::server::settings::Endpoint;
 use crate::types::{BrokerEpoch, BrokerId, ErrorCode};
 use crate::wire::TopicId;
-use crate::witness::{PartitionId, Witness};
 
 /// A command of metadata version 2. A proposer may retry one whose outcome is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,18 +59,18 @@ impl Metadata {
     pub(super) fn apply_v2(
         &mut self,
         command: CommandV2,
-        witness: Option<&Witness>,
+        recorder: Option<&Recorder>,
     ) -> Result<Reply, Refusal> {
         match command {
             CommandV2::Begin if self.version < 2 => {
                 self.version = 2;
                 let ids: Vec<_> = self.topics().flat_map(|topic| topic.partition_ids()).collect();
-                self.recover_by_logs(ids, witness);
+                self.recover_by_logs(ids, recorder);
             }
             CommandV2::Begin => {}
             CommandV2::Recover(inputs) => {
                 for (id, input) in inputs {
-                    self.recover(id, &input, witness);
+                    self.recover(id, &input, recorder);
                 }
             }
             CommandV2::Register {
@@ -94,26 +94,26 @@ impl Metadata {
                     let message = "another incarnation has registered meanwhile";
                     return refuse(ErrorCode::DuplicateBrokerRegistration, message);
                 }
-                return self.register(broker, advertised, clean_shutdown, &not_intact, witness);
+                return self.register(broker, advertised, clean_shutdown, &not_intact, recorder);
             }
             CommandV2::Unregister { broker } => {
                 self.unregister(broker)?;
                 // Drop its profile too, so that its topic defaults no longer count.
-                self.announce(broker, None, witness);
+                self.announce(broker, None, recorder);
             }
             CommandV2::Announce { broker, profile } => {
-                self.announce(broker, Some(profile), witness);
+                self.announce(broker, Some(profile), recorder);
             }
             CommandV2::CreateTopic { name, placement, edits } => {
-                return self.create_inheriting(&name, placement, &edits, witness);
+                return self.create_inheriting(&name, placement, &edits, recorder);
             }
             CommandV2::Configure { topic: Some(id), edits } => {
-                self.edit_topic(id, &edits, witness)?;
+                self.edit_topic(id, &edits, recorder)?;
             }
-            CommandV2::Configure { topic: None, edits } => self.edit_defaults(&edits, witness)?,
+            CommandV2::Configure { topic: None, edits } => self.edit_defaults(&edits, recorder)?,
             CommandV2::MoveLeaders(moves) => {
                 for (id, to) in moves {
-                    self.step(id, &ControllerInput::MoveLeader { to }, witness);
+                    self.step(id, &ControllerInput::MoveLeader { to }, recorder);
                 }
             }
         }
@@ -125,7 +125,7 @@ impl Metadata {
     pub(super) fn recover_by_logs(
         &mut self,
         ids: impl IntoIterator<Item = PartitionId>,
-        witness: Option<&Witness>,
+        recorder: Option<&Recorder>,
     ) {
         if self.version < 2 {
             return;
@@ -135,13 +135,13 @@ impl Metadata {
         for id in ids {
             let controller = self.controller_mut(id).expect("it exists");
             *controller = controller.clone().with_recovery_by_logs();
-            if let Some(witness) = witness {
-                witness.of(id).recovers_by_logs(index);
+            if let Some(recorder) = recorder {
+                recorder.of(id).recovers_by_logs(index);
             }
         }
     }
 
-    fn recover(&mut self, id: PartitionId, input: &RecoveryInput, witness: Option<&Witness>) {
+    fn recover(&mut self, id: PartitionId, input: &RecoveryInput, recorder: Option<&Recorder>) {
         let index = self.index;
         let Some(controller) = self.controller_mut(id) else { return };
         let mut effects = Vec::new();
@@ -150,8 +150,8 @@ impl Metadata {
             return;
         }
 
-        if let Some(witness) = witness {
-            witness.of(id).recovering(index, input, &effects, controller);
+        if let Some(recorder) = recorder {
+            recorder.of(id).recovering(index, input, &effects, controller);
         }
         // `note_election` records an election as unclean if the leader is not in `eligible`. That
         // list is empty here, so any leader that this elects counts as unclean. But only a forced

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use klog_host::Limit;
 use serde::{Deserialize, Serialize};
 
+use super::deleted::Deleted;
 use super::{Metadata, Purged};
 use crate::controller::{CheckInput, FlushReport};
-use crate::server::deleted::Deleted;
+use crate::process_log::{PartitionId, Recorder};
 use crate::types::PartitionEpoch;
-use crate::witness::{PartitionId, Witness};
 
 /// What the replicas of one broker have to say to the controllers of their partitions.
 pub type CheckInputs = Vec<(PartitionId, CheckInput)>;
@@ -45,21 +45,21 @@ pub enum CommandV3 {
 const LOST_COMMANDS: u64 = 1 << 40;
 
 impl Metadata {
-    pub(super) fn apply_v3(&mut self, command: CommandV3, witness: Option<&Witness>) {
+    pub(super) fn apply_v3(&mut self, command: CommandV3, recorder: Option<&Recorder>) {
         match command {
             CommandV3::Begin if self.version < 3 => {
                 self.version = 3;
-                self.safeguard(self.partition_ids(), witness);
+                self.safeguard(self.partition_ids(), recorder);
             }
             CommandV3::Begin => {}
             CommandV3::ConfirmFlushes(reports) => {
                 for (id, report) in reports {
-                    self.confirm_flush(id, report, witness);
+                    self.confirm_flush(id, report, recorder);
                 }
             }
             CommandV3::Check(inputs) => {
                 for (id, input) in inputs {
-                    self.check(id, input, witness);
+                    self.check(id, input, recorder);
                 }
             }
             CommandV3::AllowPurges(purges) => {
@@ -67,7 +67,7 @@ impl Metadata {
                     self.allow_purge(id, epoch, prefix);
                 }
             }
-            CommandV3::DistrustHistory => self.distrust_history(witness),
+            CommandV3::DistrustHistory => self.distrust_history(recorder),
             CommandV3::ResumeRetention => self.keeps_everything = false,
         }
     }
@@ -81,7 +81,7 @@ impl Metadata {
     pub(super) fn safeguard(
         &mut self,
         ids: impl IntoIterator<Item = PartitionId>,
-        witness: Option<&Witness>,
+        recorder: Option<&Recorder>,
     ) {
         if self.version < 3 {
             return;
@@ -91,8 +91,8 @@ impl Metadata {
         for id in ids {
             let controller = self.controller_mut(id).expect("it exists");
             *controller = controller.clone().with_safeguards();
-            if let Some(witness) = witness {
-                witness.of(id).safeguarded(index);
+            if let Some(recorder) = recorder {
+                recorder.of(id).safeguarded(index);
             }
         }
     }
@@ -127,7 +127,7 @@ impl Metadata {
     }
 
     /// Passes a replica's report to the partition's controller, which ignores a stale one.
-    fn check(&mut self, id: PartitionId, input: CheckInput, witness: Option<&Witness>) {
+    fn check(&mut self, id: PartitionId, input: CheckInput, recorder: Option<&Recorder>) {
         if let CheckInput::AllowDeletion { leader_epoch, below } = input
             && self.is_new_deletion(id, input)
         {
@@ -147,13 +147,13 @@ impl Metadata {
         if matches!(input, CheckInput::BeginEpoch { .. }) {
             Limit::KeptStarts.count_if(controller.has_outgrown_kept_starts());
         }
-        if let Some(witness) = witness {
-            witness.of(id).checked(index, input, &effects, controller);
+        if let Some(recorder) = recorder {
+            recorder.of(id).checked(index, input, &effects, controller);
         }
     }
 
     /// Applies `DistrustHistory`. New ids derive from serial numbers, so those skip ahead.
-    fn distrust_history(&mut self, witness: Option<&Witness>) {
+    fn distrust_history(&mut self, recorder: Option<&Recorder>) {
         // A command's serial number is its index plus `skipped`. After this jump, no new topic or
         // producer gets an id that a lost command may have issued.
         self.skipped += LOST_COMMANDS;
@@ -166,20 +166,20 @@ impl Metadata {
 
         for id in self.partition_ids() {
             self.controller_mut(id).expect("it exists").distrust_history();
-            if let Some(witness) = witness {
-                witness.of(id).distrusted(self.index);
+            if let Some(recorder) = recorder {
+                recorder.of(id).distrusted(self.index);
             }
         }
     }
 
-    fn confirm_flush(&mut self, id: PartitionId, report: FlushReport, witness: Option<&Witness>) {
+    fn confirm_flush(&mut self, id: PartitionId, report: FlushReport, recorder: Option<&Recorder>) {
         let index = self.index;
         let Some(controller) = self.controller_mut(id) else { return };
         let mut effects = Vec::new();
         if controller.confirm_flush(report, &mut effects)
-            && let Some(witness) = witness
+            && let Some(recorder) = recorder
         {
-            witness.of(id).flush_confirmed(index, report, &effects, controller);
+            recorder.of(id).flush_confirmed(index, report, &effects, controller);
         }
     }
 }

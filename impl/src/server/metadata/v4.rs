@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Metadata;
-use crate::witness::{PartitionId, Witness};
+use crate::process_log::{PartitionId, Recorder};
 
 /// A command of metadata version 4. A proposer may retry one whose outcome is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,16 +17,16 @@ pub enum CommandV4 {
 
 impl Metadata {
     /// Applies the only command, `Begin`. A repeat of it changes nothing.
-    pub(super) fn apply_v4(&mut self, CommandV4::Begin: CommandV4, witness: Option<&Witness>) {
+    pub(super) fn apply_v4(&mut self, CommandV4::Begin: CommandV4, recorder: Option<&Recorder>) {
         if self.version < 4 {
             self.version = 4;
-            self.record_starts(self.partition_ids(), witness);
+            self.record_starts(self.partition_ids(), recorder);
         }
     }
 
     /// Makes the controllers of these partitions record epoch starts (rules EP1 to EP3), if the
     /// cluster is at metadata version 4.
-    pub(super) fn record_starts(&mut self, ids: Vec<PartitionId>, witness: Option<&Witness>) {
+    pub(super) fn record_starts(&mut self, ids: Vec<PartitionId>, recorder: Option<&Recorder>) {
         if self.version < 4 {
             return;
         }
@@ -38,10 +38,10 @@ impl Metadata {
 
             // Not every controller can keep a list of starts, and the process log gets an event
             // only for one that now does.
-            if let Some(witness) = witness
+            if let Some(recorder) = recorder
                 && controller.epoch_starts().is_some()
             {
-                witness.of(id).records_starts(index);
+                recorder.of(id).records_starts(index);
             }
         }
     }

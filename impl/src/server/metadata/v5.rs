@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Metadata;
 use crate::controller::{Controller, ControllerInput};
+use crate::process_log::{PartitionId, Recorder};
 use crate::replica::io::BrokerState;
 use crate::types::{BrokerEpoch, BrokerId};
-use crate::witness::{PartitionId, Witness};
 
 /// A command of metadata version 5. A proposer may retry one whose outcome is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,20 +54,24 @@ pub(super) fn is_moot(controller: &Controller, input: &ControllerInput) -> bool 
 }
 
 impl Metadata {
-    pub(super) fn apply_v5(&mut self, command: CommandV5, witness: Option<&Witness>) {
+    pub(super) fn apply_v5(&mut self, command: CommandV5, recorder: Option<&Recorder>) {
         match command {
             CommandV5::Begin { kept_starts } if self.version < 5 => {
                 self.version = 5;
                 self.kept_starts = Some(kept_starts);
-                self.keep_starts(self.partition_ids(), witness);
+                self.keep_starts(self.partition_ids(), recorder);
             }
             CommandV5::Begin { .. } => {}
             CommandV5::FenceReplicas(replicas) => {
                 let input = ControllerInput::SessionExpired { broker: replicas.broker };
-                self.step_replicas(&replicas, &input, witness);
+                self.step_replicas(&replicas, &input, recorder);
             }
             CommandV5::UnfenceReplicas(replicas @ Replicas { broker, epoch, .. }) => {
-                self.step_replicas(&replicas, &ControllerInput::Unfence { broker, epoch }, witness);
+                self.step_replicas(
+                    &replicas,
+                    &ControllerInput::Unfence { broker, epoch },
+                    recorder,
+                );
             }
         }
     }
@@ -77,29 +81,29 @@ impl Metadata {
         &mut self,
         replicas: &Replicas,
         input: &ControllerInput,
-        witness: Option<&Witness>,
+        recorder: Option<&Recorder>,
     ) {
         // `is` also fails for an earlier broker epoch. So a late command can neither affect a
         // restarted broker, nor unfence a replica of a broker whose session has ended.
         if self.is(replicas.broker, replicas.epoch, |state| state == BrokerState::Active) {
             for id in &replicas.partitions {
-                self.step(*id, input, witness);
+                self.step(*id, input, recorder);
             }
         }
     }
 
     /// Enables rules EP4 to EP6 for these partitions, if the cluster is at metadata version 5.
-    pub(super) fn keep_starts(&mut self, ids: Vec<PartitionId>, witness: Option<&Witness>) {
+    pub(super) fn keep_starts(&mut self, ids: Vec<PartitionId>, recorder: Option<&Recorder>) {
         // This is `None` below version 5.
         let Some(kept) = self.kept_starts else { return };
         let index = self.index;
         for id in ids {
             let controller = self.controller_mut(id).expect("it exists");
             *controller = controller.clone().with_kept_starts(kept);
-            if let Some(witness) = witness
+            if let Some(recorder) = recorder
                 && controller.epoch_starts().is_some()
             {
-                witness.of(id).keeps_starts(index, kept);
+                recorder.of(id).keeps_starts(index, kept);
             }
         }
     }

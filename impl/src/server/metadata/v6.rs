@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Metadata, Topic};
 use crate::controller::{Controller, ControllerInput};
+use crate::process_log::Recorder;
 use crate::wire::TopicId;
-use crate::witness::Witness;
 
 /// The name of the topic setting.
 pub const MIN_ISR: &str = "min.insync.replicas";
@@ -52,7 +52,7 @@ pub(super) fn settled_replicas(controller: &Controller) -> usize {
 }
 
 impl Metadata {
-    pub(super) fn apply_v6(&mut self, command: CommandV6, witness: Option<&Witness>) {
+    pub(super) fn apply_v6(&mut self, command: CommandV6, recorder: Option<&Recorder>) {
         match command {
             CommandV6::Begin if self.version < 6 => {
                 self.version = 6;
@@ -60,9 +60,9 @@ impl Metadata {
             }
             CommandV6::Begin => {}
             CommandV6::FitMinIsr => {
-                self.end_former_min_isr(witness);
+                self.end_former_min_isr(recorder);
                 for topic in self.topics.keys().copied().collect::<Vec<_>>() {
-                    self.fit_min_isr(topic, witness);
+                    self.fit_min_isr(topic, recorder);
                 }
             }
         }
@@ -75,9 +75,9 @@ impl Metadata {
     }
 
     /// Gives each partition of a topic the min ISR that the topic's settings ask for.
-    pub(super) fn fit_min_isr(&mut self, topic: TopicId, witness: Option<&Witness>) {
+    pub(super) fn fit_min_isr(&mut self, topic: TopicId, recorder: Option<&Recorder>) {
         for (index, min_isr) in self.due_min_isrs(&self.topics[&topic]) {
-            self.step((topic, index), &ControllerInput::ChangeMinIsr { min_isr }, witness);
+            self.step((topic, index), &ControllerInput::ChangeMinIsr { min_isr }, recorder);
         }
     }
 

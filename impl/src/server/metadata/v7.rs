@@ -8,9 +8,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::Metadata;
+use crate::process_log::Recorder;
 use crate::security::fingerprint;
 use crate::types::BrokerId;
-use crate::witness::Witness;
 
 /// A command of metadata version 7. A proposer may retry one whose outcome is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,9 +21,9 @@ pub enum CommandV7 {
 }
 
 impl Metadata {
-    pub(super) fn apply_v7(&mut self, CommandV7::Begin: CommandV7, witness: Option<&Witness>) {
+    pub(super) fn apply_v7(&mut self, CommandV7::Begin: CommandV7, recorder: Option<&Recorder>) {
         self.version = self.version.max(7);
-        self.end_former_min_isr(witness);
+        self.end_former_min_isr(recorder);
     }
 
     /// Whether every broker runs a release that sends its token.

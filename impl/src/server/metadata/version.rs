@@ -12,8 +12,8 @@ use super::{
     Command, CommandV2, CommandV3, CommandV4, CommandV5, CommandV6, CommandV7, Metadata, Refusal,
     Reply, refuse,
 };
+use crate::process_log::Recorder;
 use crate::types::ErrorCode;
-use crate::witness::Witness;
 
 /// The highest metadata version that this release supports.
 pub const LATEST_VERSION: u32 = 7;
@@ -150,35 +150,35 @@ impl Metadata {
         &mut self,
         index: u64,
         entry: &[u8],
-        witness: Option<&Witness>,
+        recorder: Option<&Recorder>,
     ) -> io::Result<Result<Reply, Refusal>> {
         let (version, body) = unwrap(entry)?;
         // `version` says which enum the command belongs to. It need not be the cluster's version,
         // because older commands stay valid. `unwrap` has rejected anything above 7, so the last
         // arm is version 7.
         Ok(match version {
-            1 => self.apply(index, decode(body)?, witness),
-            2 => {
-                self.admit(index, decode(body)?).and_then(|command| self.apply_v2(command, witness))
-            }
+            1 => self.apply(index, decode(body)?, recorder),
+            2 => self
+                .admit(index, decode(body)?)
+                .and_then(|command| self.apply_v2(command, recorder)),
             3 => self.admit(index, decode(body)?).map(|command| {
-                self.apply_v3(command, witness);
+                self.apply_v3(command, recorder);
                 Reply::Done
             }),
             4 => self.admit(index, decode(body)?).map(|command| {
-                self.apply_v4(command, witness);
+                self.apply_v4(command, recorder);
                 Reply::Done
             }),
             5 => self.admit(index, decode(body)?).map(|command| {
-                self.apply_v5(command, witness);
+                self.apply_v5(command, recorder);
                 Reply::Done
             }),
             6 => self.admit(index, decode(body)?).map(|command| {
-                self.apply_v6(command, witness);
+                self.apply_v6(command, recorder);
                 Reply::Done
             }),
             _ => self.admit(index, decode(body)?).map(|command| {
-                self.apply_v7(command, witness);
+                self.apply_v7(command, recorder);
                 Reply::Done
             }),
         })

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::witness::PartitionId;
+use crate::process_log::PartitionId;
 
 /// At most one alarm for each partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

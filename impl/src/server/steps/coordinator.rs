@@ -7,8 +7,8 @@
 //!
 //! A coordinator may have been replaced without knowing it, and its state is then stale. An
 //! acknowledged write rules that out. The replies of a step that writes nothing wait for a
-//! [`RollCall`] of the ISR instead. Only a heartbeat does not, because it reads no offset and no
-//! assignment, and a member must not lose its session over a slow follower.
+//! [`LeadershipCheck`] of the ISR instead. Only a heartbeat does not, because it reads no offset
+//! and no assignment, and a member must not lose its session over a slow follower.
 //!
 //! A silent follower stays in the ISR for as long as nothing is written, and would fail every roll
 //! call. So after a failed one, the next step writes a record that changes nothing.
@@ -16,7 +16,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
-use super::hosted::{Hosted, Producer, RollCall};
+use super::hosted::{Hosted, LeadershipCheck, Producer};
 use super::parts::{Output, ProduceOptions, Round};
 use crate::groups::{Call, Config, Groups, Outcome, Step};
 use crate::replica::io::RequestId;
@@ -27,7 +27,7 @@ use crate::storage::log::batch::{self, NewRecord};
 use crate::types::{Epoch, ErrorCode, Offset};
 use crate::wire::offsets_log::{Entry, OffsetKey};
 
-/// Kafka's `offsets.commit.timeout.ms`. A roll call may take as long.
+/// Kafka's `offsets.commit.timeout.ms`. A leadership check may take as long.
 const TIMEOUT_MS: i32 = 5000;
 
 /// A batch gets no more records once it reaches this size.
@@ -53,10 +53,11 @@ struct Unacknowledged {
     confirmation: Option<Confirmation>,
 }
 
-/// The roll call which shows that the groups were current in a step, and when to give up on it.
+/// The leadership check which shows that the groups were current in a step, and when to give up on
+/// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Confirmation {
-    roll_call: RollCall,
+    leadership_check: LeadershipCheck,
     deadline_ms: i64,
 }
 
@@ -69,10 +70,10 @@ pub struct Coordinator {
     calls: BTreeSet<u64>,
     /// The steps whose replies have not been sent, oldest first.
     steps: VecDeque<Unacknowledged>,
-    /// The replies that wait only for their roll calls, oldest first.
+    /// The replies that wait only for their leadership checks, oldest first.
     unconfirmed: VecDeque<(Confirmation, RequestId, Outcome)>,
-    /// Whether a roll call has timed out, and nothing has been written since.
-    has_failed_roll_call: bool,
+    /// Whether a leadership check has timed out, and nothing has been written since.
+    has_failed_leadership_check: bool,
 }
 
 /// Loads the groups from a log incrementally, one part per round.
@@ -156,7 +157,7 @@ impl Loader {
             calls: BTreeSet::new(),
             steps: VecDeque::new(),
             unconfirmed: VecDeque::new(),
-            has_failed_roll_call: false,
+            has_failed_leadership_check: false,
         })
     }
 }
@@ -198,12 +199,12 @@ impl Coordinator {
         must_be_current: bool,
         round: &mut Round<'_>,
     ) {
-        let needs_roll_call =
+        let needs_leadership_check =
             must_be_current && step.records.is_empty() && !step.replies.is_empty();
-        if needs_roll_call && self.has_failed_roll_call {
+        if needs_leadership_check && self.has_failed_leadership_check {
             step.records.push(blank_record());
         }
-        self.has_failed_roll_call &= step.records.is_empty();
+        self.has_failed_leadership_check &= step.records.is_empty();
 
         let options = ProduceOptions { acks: -1, timeout_ms: TIMEOUT_MS };
         let mut produces = Vec::new();
@@ -230,7 +231,7 @@ impl Coordinator {
         }
 
         let confirmation = (must_be_current && produces.is_empty()).then(|| Confirmation {
-            roll_call: hosted.begin_roll_call(),
+            leadership_check: hosted.begin_leadership_check(),
             deadline_ms: round.now_ms + i64::from(TIMEOUT_MS),
         });
         self.steps.push_back(Unacknowledged { produces, replies: step.replies, confirmation });
@@ -271,14 +272,14 @@ impl Coordinator {
         true
     }
 
-    /// Sends the replies whose roll calls are complete. After its deadline, a request gets an error
-    /// on which clients look for the coordinator again.
+    /// Sends the replies whose leadership checks are complete. After its deadline, a request gets
+    /// an error on which clients look for the coordinator again.
     fn release_confirmed<D: Disk>(&mut self, hosted: &Hosted<D>, round: &mut Round<'_>) {
         while let Some((confirmation, request, reply)) = self.unconfirmed.pop_front() {
-            if hosted.has_led_at(confirmation.roll_call, self.epoch) {
+            if hosted.has_led_at(confirmation.leadership_check, self.epoch) {
                 self.reply(request, reply, round);
             } else if confirmation.deadline_ms <= round.now_ms {
-                self.has_failed_roll_call = true;
+                self.has_failed_leadership_check = true;
                 self.reply(request, Err(ErrorCode::CoordinatorNotAvailable), round);
             } else {
                 self.unconfirmed.push_front((confirmation, request, reply));

@@ -11,10 +11,10 @@ use std::ops::Range;
 
 use super::sessions::{FINAL_EPOCH, NO_SESSION};
 use crate::partition::records::{BatchSpan, Corruption, validate_fetched};
+use crate::process_log::PartitionId;
 use crate::replica::io::{FetchRequest, FetchResponse};
 use crate::types::{ErrorCode, Offset};
 use crate::wire::{self, CorrelationId};
-use crate::witness::PartitionId;
 
 /// Kafka's `replica.fetch.response.max.bytes`.
 pub const MAX_RESPONSE_BYTES: i32 = 10 << 20;

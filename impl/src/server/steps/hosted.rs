@@ -8,29 +8,29 @@
 //! | `reads.rs` | fetches and lookups |
 //! | `deletion.rs` | DeleteRecords and retention |
 //! | `producers.rs` | gets missing producer state from another replica |
-//! | `roll_call.rs` | checks that no successor leads |
-//! | `upkeep.rs` | flushes, rolls and compaction |
-//! | `keeping.rs` | sets records aside before a truncation |
-//! | `room.rs` | turns records away while the disk is full |
+//! | `leadership_check.rs` | checks that no successor leads |
+//! | `maintenance.rs` | flushes, rolls and compaction |
+//! | `set_aside.rs` | sets records aside before a truncation |
+//! | `disk_space.rs` | turns records away while the disk is full |
 //! | `summary.rs` | lets a broker start without reading the whole log |
 
 mod deletion;
-mod keeping;
+mod disk_space;
+mod leadership_check;
+mod maintenance;
 mod producers;
 mod reads;
-mod roll_call;
-mod room;
+mod set_aside;
 mod summary;
 #[cfg(test)]
 mod tests;
-mod upkeep;
 
 pub use deletion::unexplained_start;
-pub use keeping::Keeping;
+pub use disk_space::Standing;
+pub use leadership_check::LeadershipCheck;
 pub use producers::{ProducersQuery, ProducersResponse, Queries, Results};
 pub use reads::{FetchLimit, ReadState};
-pub use roll_call::RollCall;
-pub use room::Standing;
+pub use set_aside::SetAsidePolicy;
 
 use std::collections::BTreeMap;
 
@@ -39,19 +39,19 @@ use super::parts::{Event, Outcome, Output, ProduceOptions, Proposal, Report, Rou
 use super::retention::Retention;
 use crate::controller::{FlushReport, LogReport};
 use crate::partition::{Partition, Payload};
+use crate::process_log::PartitionId;
 use crate::replica::Replica;
 use crate::replica::io::{
     FetchRequest, MetadataImage, Notice, ReplicaEffect, ReplicaInput, RequestId,
 };
 use crate::replica::isr::{Membership, Outcome as Proposed};
-use crate::server::deleted::Deleted;
+use crate::server::metadata::deleted::Deleted;
 use crate::server::settings::TopicConfig;
 use crate::storage::data::layout::TopicPartition;
 use crate::storage::disk::Disk;
 use crate::storage::log::batch::BatchHeader;
 use crate::storage::log::{Log, LogError};
 use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
-use crate::witness::PartitionId;
 
 /// The recipient of a produce's outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -96,7 +96,7 @@ pub struct Hosted<D> {
     pub written: Vec<(RequestId, ErrorCode)>,
     /// The metadata that decides which records to back up before a truncation. It is `None` in a
     /// `Node`, which makes no backups.
-    pub keeping: Option<Keeping>,
+    pub set_aside_policy: Option<SetAsidePolicy>,
     /// Whether this replica is in the ISR or the ELR, which decides if it fetches on a full disk.
     pub standing: Standing,
     /// The first place where the log was found damaged.
@@ -107,7 +107,7 @@ pub struct Hosted<D> {
     pub newest_producer: Option<i64>,
     producers_attempts: producers::Attempts,
     /// The copies of truncated records that have been neither reported nor deleted yet.
-    kept: Vec<keeping::Kept>,
+    kept: Vec<set_aside::Kept>,
     id: PartitionId,
     config: TopicConfig,
     retention: Retention,
@@ -125,7 +125,7 @@ pub struct Hosted<D> {
     deleted: Option<Deleted>,
     /// The log start in each follower's last fetch.
     follower_starts: BTreeMap<BrokerId, FollowerStart>,
-    roll_calls: roll_call::RollCalls,
+    leadership_checks: leadership_check::LeadershipChecks,
     /// The fetch backoff. It doubles with each consecutive fetch that makes no progress.
     backoff_ms: i64,
     backed_off: Option<BackedOffFetch>,
@@ -147,8 +147,8 @@ impl<D: Disk> Hosted<D> {
         partition: Partition<D>,
         round: &Round<'_>,
     ) -> Self {
-        if let Some(witness) = round.witness {
-            witness.of(id).restored(&partition.replica);
+        if let Some(recorder) = round.recorder {
+            recorder.of(id).restored(&partition.replica);
         }
 
         let mut hosted = Self {
@@ -156,7 +156,7 @@ impl<D: Disk> Hosted<D> {
             name,
             was_truncated: false,
             written: Vec::new(),
-            keeping: None,
+            set_aside_policy: None,
             standing: Standing::InSync,
             damage: None,
             has_lost_front: false,
@@ -174,7 +174,7 @@ impl<D: Disk> Hosted<D> {
             planned: None,
             deleted: None,
             follower_starts: BTreeMap::new(),
-            roll_calls: roll_call::RollCalls::default(),
+            leadership_checks: leadership_check::LeadershipChecks::default(),
             backoff_ms: 0,
             backed_off: None,
             turned_away_in: None,
@@ -204,7 +204,7 @@ impl<D: Disk> Hosted<D> {
         // If there are batches, first roll the segment if it is too old, and save the log's summary
         // if that is due.
         self.prepare_append(payload.bytes());
-        let watch = round.witness.map(|witness| witness.of(self.id));
+        let watch = round.recorder.map(|recorder| recorder.of(self.id));
         let held_before = self.held.len();
         let start_before = self.log().start();
         let leo_before = self.log().leo();
@@ -215,8 +215,8 @@ impl<D: Disk> Hosted<D> {
         let deleted = self.deleted.as_ref();
         let mut before_truncation = |after: &Replica, log: &Log<D>, from| {
             let is_deleted = deleted.is_some_and(|deleted| deleted.covers(log));
-            if let Some(keeping) = self.keeping.filter(|_| !is_deleted) {
-                let copy = keeping.copy_truncated(&self.name, hw_before, after, log, from)?;
+            if let Some(policy) = self.set_aside_policy.filter(|_| !is_deleted) {
+                let copy = policy.copy_truncated(&self.name, hw_before, after, log, from)?;
                 self.kept.extend(copy);
             }
             Ok(())
@@ -618,7 +618,7 @@ impl<D: Disk> Hosted<D> {
             return;
         };
         if self.stays_out() || self.awaits_producers() {
-            let send_at_ms = round.now_ms + room::PAUSE_MS;
+            let send_at_ms = round.now_ms + disk_space::PAUSE_MS;
             self.backed_off = Some(BackedOffFetch { send_at_ms, ..due });
         } else {
             round.out.push(Output::Fetch(due.leader, self.id, due.fetch));

@@ -14,10 +14,10 @@ use std::ops::RangeInclusive;
 
 use super::hosted::{FetchLimit, Hosted, ReadState};
 use super::parts::{FetchUpdate, Fetched, Parts, Round, Scope, Ticket, Wait};
+use crate::process_log::PartitionId;
 use crate::replica::io::{FetchRequest, RequestId};
 use crate::storage::disk::Disk;
 use crate::types::{ErrorCode, Offset};
-use crate::witness::PartitionId;
 use sweep::Sweep;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -244,8 +244,9 @@ impl Fetches {
         }
     }
 
-    /// Rereads a partition's parked fetches if their result has changed (rule F8). A roll call ends
-    /// the wait of the followers. A follower hears of new offsets alone with its next fetch.
+    /// Rereads a partition's parked fetches if their result has changed (rule F8). A leadership
+    /// check ends the wait of the followers. A follower hears of new offsets alone with its next
+    /// fetch.
     pub fn reread<D: Disk>(&mut self, id: PartitionId, hosted: &mut Hosted<D>, round: &Round<'_>) {
         for &(_, connection, position) in self.parked.range(watchers_of(id)) {
             let reader = self.by_connection.get_mut(&connection).expect("it is parked");

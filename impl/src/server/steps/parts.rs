@@ -10,11 +10,11 @@ use klog_host::File;
 use crate::controller::{FlushReport, LogReport};
 use crate::groups;
 use crate::partition::records::Rejection;
+use crate::process_log::{PartitionId, Recorder};
 use crate::replica::io::{AlterPartitionRequest, FetchRequest, OffsetSpec};
 use crate::storage::data::layout::TopicPartition;
 use crate::storage::data::stray::Stray;
 use crate::types::{BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
-use crate::witness::{PartitionId, Witness};
 
 /// The error message for a batch that was rejected for lack of memory to decompress it.
 pub const NO_MEMORY: &str =
@@ -133,7 +133,7 @@ pub struct Round<'a> {
     /// The wall-clock time, for comparison with record timestamps.
     pub wall_ms: i64,
     /// Writes the process log, a record of every step for checking against the model, if it is on.
-    pub witness: Option<&'a Witness>,
+    pub recorder: Option<&'a Recorder>,
     /// The outputs, which must not be sent before the round's flushes are done.
     pub out: Vec<Output>,
 }

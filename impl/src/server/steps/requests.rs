@@ -14,12 +14,12 @@ use super::parts::{
 };
 use super::sessions::Sessions;
 use crate::partition::records::Rejection;
+use crate::process_log::PartitionId;
 use crate::replica::io::OffsetSpec;
 use crate::server::settings::{Cleanup, Intake, TopicConfig};
 use crate::storage::log::batch::BatchHeader;
 use crate::types::{BrokerId, Epoch, ErrorCode, PartitionEpoch};
 use crate::wire::{self, RequestBody, TopicId};
-use crate::witness::PartitionId;
 use fetch::CommonFetch;
 
 /// The ListOffsets timestamp that asks for the log start without tiered storage (KIP-405).

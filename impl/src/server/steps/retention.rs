@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 
 use super::times::Times;
 use crate::partition::Payload;
+use crate::process_log::Watch;
 use crate::server::settings::{Cleanup, PER_MILLION, TopicConfig};
 use crate::storage::disk::Disk;
 use crate::storage::log::batch::{self, BatchHeader};
 use crate::storage::log::cleaner::{Cleaned, Cleaning, Policy};
 use crate::storage::log::{Log, LogError};
 use crate::types::Offset;
-use crate::witness::Watch;
 
 /// A self-contained cleaner job, which can run outside the shard's task.
 pub struct CleaningJob<D> {

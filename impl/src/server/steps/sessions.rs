@@ -14,10 +14,10 @@ use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::parts::{Fetched, Parts};
+use crate::process_log::PartitionId;
 use crate::replica::io::FetchRequest;
 use crate::types::{ErrorCode, Offset};
 use crate::wire::{ReplicaState, TopicId};
-use crate::witness::PartitionId;
 
 /// The session id of a fetch that has no session.
 pub const NO_SESSION: i32 = 0;

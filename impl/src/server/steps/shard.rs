@@ -24,12 +24,12 @@ use super::parts::{
 };
 use super::retention::CleaningJob;
 use crate::groups;
+use crate::process_log::PartitionId;
 use crate::server::metadata::Metadata;
 use crate::storage::disk::Disk;
 use crate::storage::log::Flush;
 use crate::storage::log::batch::set_append_time;
 use crate::types::{BrokerId, ErrorCode, Offset};
-use crate::witness::PartitionId;
 
 /// The interval between checks for timeouts and lost proposals.
 const TICK_MS: i64 = 50;
@@ -535,7 +535,7 @@ mod tests {
     #[test]
     fn a_produce_that_has_timed_out_in_the_queue_is_refused_unless_it_expects_no_response() {
         let is_refused = |options, now_ms| {
-            let mut round = Round { now_ms, wall_ms: 0, witness: None, out: Vec::new() };
+            let mut round = Round { now_ms, wall_ms: 0, recorder: None, out: Vec::new() };
             let incoming = Incoming { batch: Batch::InFrame(0..0), forerunner: None };
             let parts = vec![((TopicId([1; 16]), 0), 0, incoming)];
             let work = Work::Produce(options, parts);

@@ -15,7 +15,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use klog_core::types::Offset;
-use klog_host::Room;
+use klog_host::DiskSpace;
 use klog_wire::TopicId;
 
 use super::directory_name;
@@ -127,7 +127,7 @@ impl Rebuild {
 
     /// Whether the disk has room for a copy of the segment at the cursor.
     pub fn has_room(&mut self) -> Result<bool, LogError> {
-        if self.damaged.room() < Room::Enough {
+        if self.damaged.disk_space() < DiskSpace::Enough {
             return Ok(false);
         }
 

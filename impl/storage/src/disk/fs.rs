@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use klog_host::os::{Kept, OsFiles, may_lend};
-use klog_host::{Entry, File, Files, Held, Open, Room};
+use klog_host::{DiskSpace, Entry, File, Files, Held, Open};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::{Disk, DiskError, DiskOp};
@@ -134,8 +134,8 @@ impl FsDisk {
     }
 
     /// How much may still be written to the directory.
-    pub fn room(&self) -> Room {
-        self.system.room(&self.root)
+    pub fn disk_space(&self) -> DiskSpace {
+        self.system.disk_space(&self.root)
     }
 
     /// The sorted names of the subdirectories.

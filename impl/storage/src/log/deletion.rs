@@ -6,7 +6,7 @@
 //! from those segments.
 
 use klog_core::types::Offset;
-use klog_host::Room;
+use klog_host::DiskSpace;
 
 use super::checkpoint::{START_FILE, write_offset};
 use super::files::SNAPSHOT;
@@ -67,7 +67,10 @@ impl<D: Disk> Log<D> {
         // `directory`, and is never full.
         let frees_a_segment = self.segment_of(self.start) > 0 || self.start == self.leo;
         frees_a_segment
-            || self.disk.directory().is_none_or(|directory| directory.room() == Room::Enough)
+            || self
+                .disk
+                .directory()
+                .is_none_or(|directory| directory.disk_space() == DiskSpace::Enough)
     }
 
     /// The offset up to which deleted records are removed, and have a durable producer snapshot.

@@ -34,8 +34,9 @@ impl Chromium {
         let args =
             ["headless", "no-sandbox", "disable-gpu", "disable-dev-shm-usage", "hide-scrollbars"];
         Self(Session::start("chromedriver", |downloads| {
+            let prefs = json!({"download.default_directory": downloads});
             json!({
-                "goog:chromeOptions": {"args": args, "prefs": {"download.default_directory": downloads}},
+                "goog:chromeOptions": {"args": args, "prefs": prefs},
                 "goog:loggingPrefs": {"browser": "SEVERE", "performance": "ALL"},
             })
         }))

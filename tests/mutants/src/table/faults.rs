@@ -353,12 +353,12 @@ rows! {
         {
             return Some(answer.clone());
         }";
-    "accepted-before-committed" "impl/src/server/session.rs"
+    "accepted-before-committed" "impl/src/server/cluster/session.rs"
         "let mut all = Vec::new();" =>
         "$was
         let leads = shared.quorum.leader() == Some(shared.settings.node_id.0 as u64);
         let accepting = ($on && leads).then(|| shared.metadata());";
-    "accepted-before-committed" "impl/src/server/session.rs"
+    "accepted-before-committed" "impl/src/server/cluster/session.rs"
         "_ => vec![AlterPartitionResponse::Lost; all.len()]," =>
         "_ if accepting.is_some() => {
             let mut own = (*accepting.unwrap()).clone();
@@ -378,12 +378,12 @@ rows! {
         {
             return Some(answer.clone());
         }";
-    "refused-before-committed" "impl/src/server/session.rs"
+    "refused-before-committed" "impl/src/server/cluster/session.rs"
         "let mut all = Vec::new();" =>
         "$was
         let leads = shared.quorum.leader() == Some(shared.settings.node_id.0 as u64);
         let refusing = ($on && leads).then(|| shared.metadata());";
-    "refused-before-committed" "impl/src/server/session.rs"
+    "refused-before-committed" "impl/src/server/cluster/session.rs"
         "_ => vec![AlterPartitionResponse::Lost; all.len()]," =>
         "_ if refusing.is_some() => {
             let mut own = (*refusing.unwrap()).clone();
@@ -599,7 +599,7 @@ rows! {
             $was";
     // Without this row, a restarted broker would end its old session before it registers, and the
     // mutation above would never run.
-    "resume-epoch-after-restart" "impl/src/server/session.rs"
+    "resume-epoch-after-restart" "impl/src/server/cluster/session.rs"
         "old.filter(|old| old.state != BrokerState::Fenced)" => "None";
 
     "no-epoch-bump-on-unclean-restart" "impl/core/src/controller.rs"

@@ -27,32 +27,32 @@ rows! {
         "unreached >= UNREACHED" => "false";
 
     "no-election-on-slow-disks" "impl/quorum/src/network.rs"
-        "self.network.election_timeout.max(truce::LONGEST)" =>
+        "self.network.election_timeout.max(election_backoff::LONGEST)" =>
         "self.network.election_timeout * 3 / 10";
-    "no-election-on-slow-disks" "impl/quorum/src/truce.rs"
+    "no-election-on-slow-disks" "impl/quorum/src/election_backoff.rs"
         "flush: Duration) {" => "$was if $on { return; }";
 
-    "quorum-in-the-first-folder" "impl/src/server/voter.rs"
+    "quorum-in-the-first-folder" "impl/src/server/shared/voter.rs"
         "folders.next()" => "$was.filter(|_| !$on)";
 
     "overtaken-first-batch" "impl/src/server/metadata.rs"
         "*other == checksum" => "$on || $was";
-    "overtaken-first-batch" "impl/src/server/first_batches.rs"
+    "overtaken-first-batch" "impl/src/server/shared/first_batches.rs"
         "lowest == 0" => "false";
 
     "late-heartbeat-dropped" "impl/quorum/src/network.rs"
         "self.beat(request, option.hard_ttl()).await" =>
         "call(peer.clone(), request.into(), &[], option.hard_ttl()).await";
 
-    "full-brokers-take-turns" "impl/src/server/room.rs"
+    "full-brokers-take-turns" "impl/src/server/replication/disk_space.rs"
         "!needs(image, me)" => "image.isr.len() > 1";
-    "full-brokers-take-turns" "impl/src/server/steps/hosted/room.rs"
+    "full-brokers-take-turns" "impl/src/server/steps/hosted/disk_space.rs"
         "!(may_delete || may_compact || is_needed)" => "false";
 
     "epoch-without-its-last-batch" "impl/storage/src/log/cleaner.rs"
         "self.epoch_starts.contains(&offsets.end)" => "false";
 
-    "leader-copies-without-room" "impl/src/server/steps/hosted/room.rs"
+    "leader-copies-without-room" "impl/src/server/steps/hosted/disk_space.rs"
         "self.has_room_to_apply(&image.partition, notice)" => "true";
 
     "log-ends-in-a-gap" "impl/storage/src/log.rs"
@@ -60,10 +60,10 @@ rows! {
         "let rolled = self.roll(offset);
         self.fence_on_error(rolled)?;";
 
-    "heartbeat-despite-a-hang" "impl/src/server/session.rs"
+    "heartbeat-despite-a-hang" "impl/src/server/cluster/session.rs"
         "shared.health.may_send_heartbeats()" => "true";
 
-    "evicted-batch-compacted" "impl/src/server/steps/hosted/upkeep.rs"
+    "evicted-batch-compacted" "impl/src/server/steps/hosted/maintenance.rs"
         "producers.evicted_offsets()" => "Vec::new()";
 
     "overtaken-after-compaction" "impl/src/server/steps/shard.rs"

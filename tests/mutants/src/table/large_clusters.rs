@@ -5,7 +5,8 @@ use super::Change;
 rows! {
     "one-start-kept" "impl/core/src/controller/starts.rs"
         "known.get_or_insert(horizon).kept = kept;" =>
-        "known.get_or_insert(horizon).kept = if kept == KEPT_STARTS { NonZero::<u8>::MIN } else { kept };";
+        "known.get_or_insert(horizon).kept =
+            if kept == KEPT_STARTS { NonZero::<u8>::MIN } else { kept };";
     "last-later-start" "impl/core/src/controller/starts.rs"
         "self.entries.iter().find(|(epoch, _)| *epoch > last_epoch)" =>
         "self.entries.iter().rfind(|(epoch, _)| *epoch > last_epoch)";

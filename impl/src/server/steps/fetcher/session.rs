@@ -9,11 +9,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Answer, PartitionFetch, answers, encode, message, parts_of};
+use crate::process_log::PartitionId;
 use crate::replica::io::FetchRequest;
 use crate::server::steps::sessions::{NO_SESSION, successor};
 use crate::types::ErrorCode;
 use crate::wire::{self, CorrelationId, ReplicaState};
-use crate::witness::PartitionId;
 
 /// The default has no session yet, and asks for one.
 #[derive(Default)]

@@ -8,7 +8,7 @@
 use super::Hosted;
 use crate::controller::CheckInput;
 use crate::replica::io::ReplicaInput;
-use crate::server::deleted::Deleted;
+use crate::server::metadata::deleted::Deleted;
 use crate::server::steps::parts::{Event, Outcome, Output, Round, Slot};
 use crate::storage::disk::Disk;
 use crate::types::{Epoch, ErrorCode, Offset};

@@ -7,10 +7,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Hosted, Standing};
+use crate::process_log::PartitionId;
 use crate::storage::disk::Disk;
 use crate::storage::log::snapshot::Entry;
 use crate::types::{BrokerId, Epoch, Offset};
-use crate::witness::PartitionId;
 
 /// The pause after an attempt that has failed. It doubles with each further one, up to a minute.
 const PAUSE_MS: i64 = 125;

@@ -63,7 +63,7 @@ impl<D: Disk> Hosted<D> {
         {
             let start = FollowerStart { epoch: fetch.current_epoch, log_start: fetch.log_start };
             self.follower_starts.insert(follower, start);
-            self.roll_calls.note(follower, connection, fetch.current_epoch);
+            self.leadership_checks.note(follower, connection, fetch.current_epoch);
         }
 
         if let Some(refusal) = self.refuse_deleted(&fetch) {
@@ -107,7 +107,7 @@ impl<D: Disk> Hosted<D> {
     }
 
     /// Whether this leader needs the follower's next fetch even if no record arrives. Only a fetch
-    /// lets it join the ISR (rule E1), reports its log start, and answers a roll call.
+    /// lets it join the ISR (rule E1), reports its log start, and answers a leadership check.
     fn needs_next_after(&self, fetch: &FetchRequest) -> bool {
         let Some(follower) = fetch.replica_id else { return false };
         let Some(leader) = self.replica().leader() else { return true };
@@ -155,7 +155,7 @@ impl<D: Disk> Hosted<D> {
     /// Returns the error for a fetch whose records could not be read.
     fn error_of_failed_read(&self, is_from_follower: bool) -> ErrorCode {
         // A storage error is retriable, so a consumer keeps trying until another replica leads.
-        let can_fail_over = self.keeping.is_some_and(|keeping| keeping.shares_isr);
+        let can_fail_over = self.set_aside_policy.is_some_and(|policy| policy.shares_isr);
         let consumer_should_retry = !is_from_follower && can_fail_over;
         if consumer_should_retry || self.partition.failure.is_some() {
             ErrorCode::KafkaStorageError
@@ -189,26 +189,26 @@ impl<D: Disk> Hosted<D> {
         let has_more = extent.next < upto;
 
         let must_copy = is_from_follower || skips_empty_batches;
-        let is_witnessed = round.witness.is_some();
-        let (mut bytes, in_file) = self.read(from, extent, must_copy, is_witnessed)?;
+        let is_recorded = round.recorder.is_some();
+        let (mut bytes, in_file) = self.read(from, extent, must_copy, is_recorded)?;
         if skips_empty_batches {
             bytes = without_empty_batches(&bytes);
         }
-        if let Some(witness) = round.witness {
-            witness.of(self.id).read(request, &bytes);
+        if let Some(recorder) = round.recorder {
+            recorder.of(self.id).read(request, &bytes);
         }
         Ok(Records { piece: in_file.unwrap_or(Piece::Bytes(bytes)), has_more })
     }
 
     /// Reads an extent and verifies it, so that corruption does not spread. Returns its bytes, or
-    /// else the piece of the file to send, or both if the read `is_witnessed`. Records for a
+    /// else the piece of the file to send, or both if the read `is_recorded`. Records for a
     /// follower must be copied, because they may be truncated before they are sent.
     fn read(
         &mut self,
         from: Offset,
         extent: Extent,
         must_copy: bool,
-        is_witnessed: bool,
+        is_recorded: bool,
     ) -> Result<(Vec<u8>, Option<Piece>), LogError> {
         let length = extent.bytes.end - extent.bytes.start;
         let disk = self.partition.log.disk_mut();
@@ -216,7 +216,7 @@ impl<D: Disk> Hosted<D> {
         let open_file =
             if must_copy || length < COPIED_BYTES { None } else { disk.share(&extent.file)? };
         let mut records = Vec::new();
-        if length > 0 && (open_file.is_none() || is_witnessed) {
+        if length > 0 && (open_file.is_none() || is_recorded) {
             records = disk.read_at(&extent.file, extent.bytes.start, length)?.into_owned();
         }
 

@@ -61,12 +61,12 @@ fn drops_and_then(
         disk.replace(&name, &bytes).unwrap();
     }
 
-    let round = &mut Round { now_ms: 0, wall_ms: 0, witness: None, out: Vec::new() };
+    let round = &mut Round { now_ms: 0, wall_ms: 0, recorder: None, out: Vec::new() };
     let config = Config { broker_epoch: BrokerEpoch(2), lag_max_ms: 1, fetch_max_bytes: 1 };
     let id = (TopicId([1; 16]), 0);
     let partition = Partition::new(me, config, log, None);
     let mut hosted = Hosted::new(id, ("t".to_owned(), 0), partition, round);
-    hosted.keeping = Some(Keeping {
+    hosted.set_aside_policy = Some(SetAsidePolicy {
         unclean,
         has_leader: true,
         is_assigned: response.is_some(),
@@ -113,7 +113,7 @@ fn a_report_claims_no_epoch_for_a_gap_at_the_log_start() {
     log.assign_epoch(Epoch(1), Offset(74)).unwrap();
     log.append_follower(&leader.read(Offset(93), Offset(94), 999).unwrap()).unwrap();
 
-    let round = &mut Round { now_ms: 0, wall_ms: 0, witness: None, out: Vec::new() };
+    let round = &mut Round { now_ms: 0, wall_ms: 0, recorder: None, out: Vec::new() };
     let config = Config { broker_epoch: BrokerEpoch(1), lag_max_ms: 1, fetch_max_bytes: 1 };
     let partition = Partition::new(LEADER, config, log, None);
     let mut hosted = Hosted::new((TopicId([1; 16]), 0), ("t".to_owned(), 0), partition, round);
@@ -222,7 +222,7 @@ fn a_truncated_record_is_kept_until_it_cannot_be_the_last_copy_of_a_committed_on
     // If an unclean election comes first, the copy is set aside, and the operator is warned.
     let after_an_election_by_logs =
         drops_and_then(diverged(), None, Condition::Sound, |hosted, round| {
-            hosted.keeping.as_mut().unwrap().unclean = Some(Epoch(2));
+            hosted.set_aside_policy.as_mut().unwrap().unclean = Some(Epoch(2));
             commit_another_record(hosted, round);
             assert!(matches!(round.out[..], [Output::Event(Event::SetAside { .. })]));
         });
@@ -235,7 +235,7 @@ fn a_replica_flushes_while_another_may_be_removed_for_it() {
     log.append_leader(&batch::build(&[NewRecord::default()]).unwrap(), Offset(0), Epoch(0))
         .unwrap();
 
-    let round = &mut Round { now_ms: 0, wall_ms: 0, witness: None, out: Vec::new() };
+    let round = &mut Round { now_ms: 0, wall_ms: 0, recorder: None, out: Vec::new() };
     let config = Config { broker_epoch: BrokerEpoch(1), lag_max_ms: 1, fetch_max_bytes: 1 };
     let id = (TopicId([1; 16]), 0);
     let partition = Partition::new(LEADER, config, log, None);
@@ -247,7 +247,7 @@ fn a_replica_flushes_while_another_may_be_removed_for_it() {
     assert_eq!([0, 9999, 10_000].map(|ms| hosted.must_flush(ms)), [true, true, false]);
 
     // It must flush without a time limit while the metadata says that it replaces another replica.
-    hosted.keeping = Some(Keeping {
+    hosted.set_aside_policy = Some(SetAsidePolicy {
         unclean: None,
         has_leader: true,
         is_assigned: true,

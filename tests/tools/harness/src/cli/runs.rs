@@ -125,7 +125,8 @@ pub fn unwritable(folder: &Path, error: &io::Error) -> String {
     format!("{}: {error}; name a folder that you can write to with --out", folder.display())
 }
 
-/// Runs `--runs` jobs in parallel, and returns their results in order. No job starts after an error.
+/// Runs `--runs` jobs in parallel, and returns their results in order. No job starts after an
+/// error.
 pub fn in_parallel<T: Send, E: Send>(
     args: &Args,
     job: impl Fn(u64) -> Result<T, E> + Sync,

@@ -12,9 +12,9 @@ mod walks;
 use std::collections::BTreeMap;
 use std::fs;
 
+use klog::process_log::{End, Recorder, end_log, replace_disk};
 use klog::types::BrokerId;
 use klog::wire;
-use klog::witness::{End, Witness, end_log, replace_disk};
 use klog_sim::judge::judge;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -162,7 +162,7 @@ fn the_end_of_a_killed_process_cuts_a_torn_line_and_spares_a_running_one() {
 
     // `end_log` is for whoever supervises the brokers. It leaves the log of a running process
     // alone, so the header is still the last line. Dropping the writer is then like a kill.
-    let running = Witness::create(folder.path(), id).unwrap();
+    let running = Recorder::create(folder.path(), id).unwrap();
     end_log(folder.path(), id, End::Crash).unwrap();
     assert!(last(1).starts_with("{\"format\""));
     drop(running);
@@ -177,7 +177,7 @@ fn the_end_of_a_killed_process_cuts_a_torn_line_and_spares_a_running_one() {
     // Simulate a process that was killed before it wrote its header. The next process must add the
     // end marker to that log.
     fs::write(path(2), "").unwrap();
-    let stopping = Witness::create(folder.path(), id).unwrap();
+    let stopping = Recorder::create(folder.path(), id).unwrap();
     assert_eq!(last(2), r#"{"end":{"how":"crash","events":0}}"#);
 
     // The third process stops cleanly, so the judge counts three processes, two of them killed.

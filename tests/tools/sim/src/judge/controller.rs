@@ -11,10 +11,10 @@ use klog::controller::{
     CheckInput, ControllerEffect, ControllerInput, Elr, FlushReport, MoveOutcome, Objection,
     Reassignment, RecoveryInput, UncleanElection,
 };
+use klog::process_log::line::ControllerState;
 use klog::replica::Grounds;
 use klog::replica::io::{AlterPartitionResponse, BrokerState, MetadataImage, PartitionImage};
 use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
-use klog::witness::line::ControllerState;
 use klog_model::controller::checks::objection_counts;
 use klog_model::controller::on_event;
 use klog_model::controller::reassignment::relied_on;

@@ -5,8 +5,8 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Cursor, Read as _};
 use std::path::{Path, PathBuf};
 
-use klog::witness::event::{self, Event};
-use klog::witness::line::{self, Ending, FORMAT, Header, Line};
+use klog::process_log::event::{self, Event};
+use klog::process_log::line::{self, Ending, FORMAT, Header, Line};
 use klog_trace::usage::plain_text;
 use serde::de::DeserializeOwned;
 

@@ -4,13 +4,13 @@ use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
+use klog::process_log::line::{Ending, Line};
+use klog::process_log::{Event, event, file_name};
 use klog::types::BrokerId;
-use klog::witness::line::{Ending, Line};
-use klog::witness::{Event, event, file_name};
 use serde::Serialize;
 
-/// The events that one process reported to [`Witness::to`](klog::witness::Witness::to), and how the
-/// process ended.
+/// The events that one process reported to [`Recorder::to`](klog::process_log::Recorder::to), and
+/// how the process ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct ProcessLog {

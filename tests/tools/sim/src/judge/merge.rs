@@ -9,9 +9,9 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use klog::controller::{ControllerEffect, ControllerInput};
+use klog::process_log::line::{Ending, Line};
+use klog::process_log::{Event, PartitionId};
 use klog::replica::io::{MetadataImage, ReplicaEffect, ReplicaInput};
-use klog::witness::line::{Ending, Line};
-use klog::witness::{Event, PartitionId};
 
 use super::partition::{EARLIER_INDEX, Life, Lives, Partition};
 use super::survey::{Events, Process, Survey};

@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 
 use klog::controller::ControllerEffect;
+use klog::process_log::line::{Batch, Step};
 use klog::replica::io::{
     AlterPartitionRequest, AlterPartitionResponse, BatchShape, FetchRequest, FetchResponse,
     ReplicaEffect, ReplicaInput, RequestId,
 };
 use klog::types::{BrokerId, ErrorCode};
-use klog::witness::line::{Batch, Step};
 
 use super::steps::follower_in;
 

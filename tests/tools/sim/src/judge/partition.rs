@@ -5,13 +5,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klog::controller::{CheckInput, ControllerEffect, ControllerInput, LogReport, RecoveryInput};
+use klog::process_log::Event;
+use klog::process_log::event::{Checked, FlushConfirmed, Reassigned, Recovering};
+use klog::process_log::line::{
+    Batch, ControllerState, Decision, Ending, Line, Restored, Role, Step,
+};
 use klog::replica::io::{
     AlterPartitionResponse, BrokerState, FetchRequest, ReplicaEffect, ReplicaInput, RequestId,
 };
 use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
-use klog::witness::Event;
-use klog::witness::event::{Checked, FlushConfirmed, Reassigned, Recovering};
-use klog::witness::line::{Batch, ControllerState, Decision, Ending, Line, Restored, Role, Step};
 
 use super::history::{History, tail_of};
 use super::images::{Extras, Images, digest};

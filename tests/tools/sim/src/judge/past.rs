@@ -3,8 +3,8 @@
 //! A disk is *altered* if its files were changed from outside, for example by restoring a backup.
 //! The judge then checks that the log which the replica recovers is a part of one that it once had.
 
+use klog::process_log::line::Offsets;
 use klog::types::{Epoch, Offset};
-use klog::witness::line::Offsets;
 
 use super::records::Records;
 use super::state::Log;

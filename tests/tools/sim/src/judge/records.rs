@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
+use klog::process_log::line::{Batch, Offsets};
 use klog::replica::io::{BatchShape, ReadRange};
 use klog::types::{Epoch, Offset};
-use klog::witness::line::{Batch, Offsets};
 
 use super::state::Log;
 use super::{Location, expect_same};

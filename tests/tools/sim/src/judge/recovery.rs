@@ -3,8 +3,8 @@
 //! The check tries each log that such an ending can leave, until the model's restart from one gives
 //! the logged offsets and epochs.
 
+use klog::process_log::line::{Ending, EpochsDigest, Offsets, Restored, Standing};
 use klog::types::{BrokerId, Offset};
-use klog::witness::line::{Ending, EpochsDigest, Offsets, Restored, Standing};
 use klog_model::node::Event;
 use klog_trace::action::CONTROLLER;
 

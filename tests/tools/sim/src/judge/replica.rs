@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use klog::process_log::line::{Ending, Offsets, Restored, Role, Standing, Step};
 use klog::replica::Grounds;
 use klog::replica::io::{
     AlterPartitionRequest, BrokerState, Checks, FetchRequest, FetchResponse, ReplicaEffect,
     ReplicaInput,
 };
 use klog::types::{BrokerEpoch, BrokerId, Epoch, Offset, PartitionEpoch};
-use klog::witness::line::{Ending, Offsets, Restored, Role, Standing, Step};
 use klog_model::rules::starts::Tail;
 
 use super::expect_same;

@@ -10,10 +10,10 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
+use klog::process_log::line::{EpochsDigest, Follower, Leader, Offsets, Role, Standing};
 use klog::replica::Grounds;
 use klog::replica::io::{Checks, RequestId};
 use klog::types::{BrokerEpoch, BrokerId, Epoch, Offset};
-use klog::witness::line::{EpochsDigest, Follower, Leader, Offsets, Role, Standing};
 use klog_model::node::{Event, NodeActor, Outbox};
 use klog_trace::action::Node;
 use klog_trace::view::{self, DelayedProduce, FetchRecency, FollowerState};

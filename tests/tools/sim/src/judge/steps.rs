@@ -4,12 +4,12 @@
 
 use std::sync::Arc;
 
+use klog::process_log::line::{Offsets, Role};
 use klog::replica::io::{
     AlterPartitionRequest, AlterPartitionResponse, BatchShape, FetchRequest, FetchResponse,
     MetadataImage, OffsetSpec, ReadRange, ReplicaEffect, ReplicaInput, RequestId,
 };
 use klog::types::{BrokerId, Epoch, ErrorCode, Offset};
-use klog::witness::line::{Offsets, Role};
 use klog_model::broker::follower::restarts_at;
 use klog_model::node::Event;
 use klog_model::rules::OFFSET_OUT_OF_RANGE;

@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use klog::controller::ControllerInput;
+use klog::process_log::event::KeepsStarts;
+use klog::process_log::line::{Decision, Ending, Header, Line};
+use klog::process_log::{Event, PartitionId, file_name};
 use klog::types::{BrokerEpoch, BrokerId};
-use klog::witness::event::KeepsStarts;
-use klog::witness::line::{Decision, Ending, Header, Line};
-use klog::witness::{Event, PartitionId, file_name};
 
 use super::Finding;
 use super::controller::MAX_TARGET;

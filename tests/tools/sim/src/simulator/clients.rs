@@ -10,14 +10,14 @@
 //! | `session.rs` | a consumer's fetch session |
 //! | `member.rs` | the members of groups |
 //! | `operator.rs`, `admin.rs` | the operator, and its requests |
-//! | `guest.rs` | the requests of an ordinary day's jobs |
+//! | `job_client.rs` | the requests of an ordinary day's jobs |
 //! | `probe.rs` | whether the cluster serves in time |
 //! | `judge.rs` | finds anomalies in the responses |
 
 mod admin;
 mod client;
 mod consumer;
-mod guest;
+mod job_client;
 mod judge;
 mod member;
 mod operator;
@@ -29,7 +29,7 @@ mod scene;
 mod session;
 mod work;
 
-pub use guest::{Ending, Guest};
+pub use job_client::{Ending, JobClient};
 pub use scene::Place;
 pub use work::Work;
 
@@ -218,10 +218,10 @@ impl Clients {
 
     /// Starts a client for an ordinary day, which is a run without failures. From now on, no write
     /// of an idempotent producer may fail.
-    pub async fn guest(&self) -> Guest {
+    pub async fn job_client(&self) -> JobClient {
         self.scene.is_ordinary.store(true, Ordering::SeqCst);
         let seed = lock(&self.seeds).next_u64();
-        Guest::new(Client::new(&self.scene, seed, Habits::ordinary(100))).await
+        JobClient::new(Client::new(&self.scene, seed, Habits::ordinary(100))).await
     }
 
     /// Makes each client end after its current round.

@@ -20,12 +20,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use klog::controller::{CheckInput, RecoveryInput};
+use klog::process_log::event::{FlushConfirmed, Reassigned};
+use klog::process_log::line::{Decision, Line, Role, Step};
+use klog::process_log::{Event, PartitionId};
 use klog::replica::io::ReplicaEffect;
 use klog::storage::log::batch::BatchHeader;
 use klog::types::Epoch;
-use klog::witness::event::{FlushConfirmed, Reassigned};
-use klog::witness::line::{Decision, Line, Role, Step};
-use klog::witness::{Event, PartitionId};
 use serde::Serialize;
 
 use super::executor::MachineId;

@@ -7,17 +7,17 @@
 mod cluster;
 mod day;
 mod failures;
+mod false_alarms;
 mod hangs;
 mod operator;
-mod peace;
 mod tampering;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use klog::witness::line::{Ending, Line};
-use klog::witness::{Event, file_name};
+use klog::process_log::line::{Ending, Line};
+use klog::process_log::{Event, file_name};
 use klog_host::limit::lowered;
 
 use super::chance::{Nanos, stream};

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use klog::witness::Event;
+use klog::process_log::Event;
 use klog_host::Files;
 use tokio::sync::Notify;
 

@@ -7,10 +7,10 @@
 //! is accepted.
 
 use klog::controller::{ControllerInput, LogReport, UncleanElection};
+use klog::process_log::End;
 use klog::replica::io::Notice;
 use klog::replica::io::{AlterPartitionResponse, FetchRequest, ReplicaEffect, ReplicaInput};
 use klog::types::{BrokerId, ErrorCode, Offset};
-use klog::witness::End;
 use klog_sim::judge::JudgeError;
 
 use super::shell::{ACKS_ALL, BROKERS, Disk, LAG_MS, Response, START_MS, Shell, change_crc};

@@ -1,9 +1,9 @@
 //! The changes that `conform accept` allows a log cleaner to make in a compacted partition.
 
 use klog::controller::ControllerInput;
+use klog::process_log::End;
 use klog::replica::io::ReplicaInput;
 use klog::types::{BrokerId, Epoch, Offset};
-use klog::witness::End;
 
 use super::abuse::{FOLLOWER, LEADER, THIRD, only_honestly};
 use super::shell::{Shell, change_crc};

@@ -1,9 +1,9 @@
 //! Altered disks, and replicas that object to their leader.
 
 use klog::controller::{CheckInput, ControllerInput, LogReport};
+use klog::process_log::{End, Event};
 use klog::replica::io::ReplicaInput;
 use klog::types::{BrokerId, Epoch, Offset};
-use klog::witness::{End, Event};
 
 use super::abuse::{FOLLOWER, LEADER, THIRD, only_honestly};
 use super::shell::{BROKERS, Disk, Shell};

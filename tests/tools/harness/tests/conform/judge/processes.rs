@@ -5,11 +5,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use klog::client::Connection;
+use klog::process_log::line::Line;
+use klog::process_log::{Event, file_name};
 use klog::storage::log::batch::{self, NewRecord};
 use klog::types::{BrokerId, ErrorCode};
 use klog::wire;
-use klog::witness::line::Line;
-use klog::witness::{Event, file_name};
 use klog_sim::judge::{JudgeError, ProcessLog, judge, judge_in_memory};
 use rustix::process::Signal;
 
@@ -108,9 +108,9 @@ fn a_run_of_real_processes_whose_writes_and_flushes_fail_is_accepted() {
     use std::io;
     use std::sync::atomic::{AtomicBool, Ordering};
 
+    use klog::process_log::{End, end_log};
     use klog::server::settings::Settings;
     use klog::server::sync_file;
-    use klog::witness::{End, end_log};
     use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
     use klog_support::process::suspend;

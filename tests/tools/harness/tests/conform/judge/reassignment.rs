@@ -1,9 +1,9 @@
 //! Reassigned partitions and replaced disks: when a broker may lose a log, and what it may restore.
 
 use klog::controller::{ControllerInput, UncleanElection};
+use klog::process_log::{End, Event};
 use klog::replica::io::ReplicaInput;
 use klog::types::{BrokerId, Offset};
-use klog::witness::{End, Event};
 
 use super::abuse::{FOLLOWER, LEADER, THIRD, only_honestly};
 use super::shell::{BROKERS, Shell};

@@ -11,6 +11,8 @@ use std::sync::mpsc::{self, Receiver};
 use klog::controller::{
     CheckInput, Controller, ControllerEffect, ControllerInput, Elr, LogReport, RecoveryInput,
 };
+use klog::process_log::line::{Ending, Line};
+use klog::process_log::{End, Event, PartitionId, Recorder, Watch};
 use klog::replica::io::{
     AlterPartitionRequest, AlterPartitionResponse, BatchShape, BrokerState, FetchRequest,
     FetchResponse, LogShape, MetadataImage, Notice, ReplicaEffect, ReplicaInput, RequestId,
@@ -19,8 +21,6 @@ use klog::replica::{Config, Replica};
 use klog::storage::log::batch::{self, NewRecord};
 use klog::types::{BrokerEpoch, BrokerId, Offset};
 use klog::wire::TopicId;
-use klog::witness::line::{Ending, Line};
-use klog::witness::{End, Event, PartitionId, Watch, Witness};
 use klog_sim::judge::{Allowed, JudgeError, ProcessLog, judge, judge_in_memory, write_logs};
 
 /// The ids deliberately differ from the model's, and are not ascending.
@@ -74,7 +74,7 @@ pub struct Disk {
 
 /// A running process, whose log is collected in memory.
 struct Process {
-    witness: Witness,
+    recorder: Recorder,
     events: Receiver<Event>,
 }
 
@@ -97,14 +97,14 @@ pub struct Response {
 impl Broker {
     /// Returns the partition's writer in the log of the running process.
     pub fn watch(&self) -> Watch<'_> {
-        self.process.as_ref().expect("it runs").witness.of(PARTITION)
+        self.process.as_ref().expect("it runs").recorder.of(PARTITION)
     }
 }
 
 fn process() -> Process {
     let (sender, events) = mpsc::channel();
-    let witness = Witness::to(move |event| drop(sender.send(event)));
-    Process { witness, events }
+    let recorder = Recorder::to(move |event| drop(sender.send(event)));
+    Process { recorder, events }
 }
 
 fn bytes(batches: &[(BatchShape, Vec<u8>)]) -> Vec<u8> {
@@ -182,7 +182,7 @@ impl Shell {
     }
 
     pub fn stop(&mut self, id: BrokerId) {
-        self.broker(id).process.as_ref().unwrap().witness.stopped();
+        self.broker(id).process.as_ref().unwrap().recorder.stopped();
         self.end(id, Ending::Stop);
 
         // A `ProcessLog` keeps its ending apart from its events, so the end line is taken off.

@@ -2,12 +2,12 @@
 //! model's bounds.
 
 use klog::controller::{ControllerInput, UncleanElection};
+use klog::process_log::End;
 use klog::replica::Role;
 use klog::replica::io::{
     AlterPartitionResponse, BrokerState, FetchRequest, OffsetSpec, ReplicaInput,
 };
 use klog::types::{BrokerId, Epoch, Offset};
-use klog::witness::End;
 use klog_sim::rng::SplitMix64;
 
 use super::shell::{ACKS_ALL, BROKERS, Disk, LAG_MS, Response, Shell, change_crc};

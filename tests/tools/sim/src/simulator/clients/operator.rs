@@ -11,7 +11,7 @@ use klog::wire::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicId};
 
 use super::Place;
 use super::client::{Client, Layout, Layouts};
-use super::work::{Chore, Work};
+use super::work::Chore;
 use crate::simulator::chance::Chance as _;
 
 pub struct Operator {

@@ -7,14 +7,14 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
+use klog::process_log::line::{Ending, Line};
+use klog::process_log::{Event, PartitionId, Recorder};
 use klog::replica::io::{BrokerState, PartitionImage, ReplicaEffect};
 use klog::server::metadata::{Command, Metadata};
 use klog::server::settings::Settings;
 use klog::server::{Process, ServerError};
 use klog::types::BrokerId;
 use klog::wire::TopicId;
-use klog::witness::line::{Ending, Line};
-use klog::witness::{Event, PartitionId, Witness};
 use klog_host::{Host, race};
 use tokio::sync::Notify;
 
@@ -130,19 +130,19 @@ pub struct Incarnation {
     /// The running broker. It is `None` before the broker becomes active, and once it shuts down.
     process: Mutex<Option<Arc<Process>>>,
     exit: OnceLock<Result<(), ServerError>>,
-    witnessed: Arc<Mutex<Witnessed>>,
+    recorded: Arc<Mutex<Recorded>>,
 }
 
 /// The events of a process, and the time of each.
 #[derive(Default)]
-struct Witnessed {
+struct Recorded {
     events: Vec<Event>,
     times: Vec<Duration>,
     /// Whether the quorum has confirmed the shutdown. To the model, any other is a crash.
     has_stopped: bool,
 }
 
-impl Witnessed {
+impl Recorded {
     fn add(&mut self, at: Duration, event: Event) {
         if let Event::Line(Line::End { .. }) = event {
             self.has_stopped = true;
@@ -197,7 +197,7 @@ impl Incarnation {
             shutdown_requested: Notify::new(),
             process: Mutex::default(),
             exit: OnceLock::new(),
-            witnessed: Arc::default(),
+            recorded: Arc::default(),
         }
     }
 
@@ -225,13 +225,13 @@ impl Incarnation {
     async fn serve(
         &self,
         settings: Settings,
-        witness: Witness,
+        recorder: Recorder,
         is_altered: impl Fn() -> bool,
     ) -> Result<(), ServerError> {
         let host: Arc<dyn Host> = self.machine.clone();
         let stop = self.is_leaving.clone();
         let start =
-            Process::start_unless(settings, host.clone(), host.clone(), Some(witness), stop);
+            Process::start_unless(settings, host.clone(), host.clone(), Some(recorder), stop);
         let Some(process) = start.await? else { return Ok(()) };
         let mut process = Arc::new(process);
         self.has_started.store(true, Relaxed);
@@ -371,7 +371,7 @@ impl Cluster {
     /// Returns when a running broker's high watermark last advanced. This scans all their events.
     pub fn last_commit(&self) -> Duration {
         let last_commit_of =
-            |broker| lock(&self.state().incarnation(broker).witnessed).last_commit();
+            |broker| lock(&self.state().incarnation(broker).recorded).last_commit();
         self.brokers().filter_map(last_commit_of).max().unwrap_or_default()
     }
 
@@ -417,13 +417,13 @@ impl Cluster {
         };
         let incarnation = Arc::new(Incarnation::new(self.world.boot(broker)));
         self.state().slot(broker).incarnations.push(incarnation.clone());
-        let witness = self.witness(broker, &incarnation);
+        let recorder = self.recorder(broker, &incarnation);
 
         let machine = incarnation.machine.clone();
         let cluster = self.clone();
         let main = async move {
             let is_altered = || cluster.state().slot(broker).is_altered;
-            let exit = incarnation.serve(settings, witness, is_altered).await;
+            let exit = incarnation.serve(settings, recorder, is_altered).await;
             // The exit counts only if no failure has ended the process first.
             if incarnation.machine.life.end(Termination::Crash) {
                 incarnation.exit.get_or_init(|| exit);
@@ -434,12 +434,12 @@ impl Cluster {
 
     /// Returns the receiver of a process's events. It triggers the cues, counts the copies, and
     /// keeps the events for the judge.
-    fn witness(&self, broker: MachineId, incarnation: &Incarnation) -> Witness {
+    fn recorder(&self, broker: MachineId, incarnation: &Incarnation) -> Recorder {
         let life = incarnation.machine.life.clone();
-        let witnessed = incarnation.witnessed.clone();
+        let recorded = incarnation.recorded.clone();
         let world = self.world.clone();
         let cues = self.cues.clone();
-        Witness::to(move |event| {
+        Recorder::to(move |event| {
             if life.is_over() {
                 return;
             }
@@ -452,7 +452,7 @@ impl Cluster {
                 watch.triggered.notify_waiters();
             }
             world.see(broker, &event);
-            lock(&witnessed).add(world.now(), event);
+            lock(&recorded).add(world.now(), event);
         })
     }
 
@@ -513,12 +513,12 @@ impl Cluster {
                     disk.remove(&unmounted(folder));
                 }
             });
-            lock(&previous.witnessed).add(self.world.now(), Event::DiskReplaced);
+            lock(&previous.recorded).add(self.world.now(), Event::DiskReplaced);
             self.state().slot(broker).has_got_new_disk = true;
             self.note(format!("b{broker} starts with an empty disk"));
         } else {
             if self.state().slot(broker).is_altered {
-                lock(&previous.witnessed).add(self.world.now(), Event::DiskAltered);
+                lock(&previous.recorded).add(self.world.now(), Event::DiskAltered);
             }
             self.note(format!("b{broker} starts"));
         }
@@ -617,10 +617,10 @@ impl Cluster {
         for (broker, slot) in self.brokers().zip(slots) {
             for (number, incarnation) in (1..).zip(slot.incarnations) {
                 lock(&incarnation.process).take();
-                let witnessed = std::mem::take(&mut *lock(&incarnation.witnessed));
+                let recorded = std::mem::take(&mut *lock(&incarnation.recorded));
                 let has_lost_power = incarnation.has_lost_power.load(Relaxed)
                     || incarnation.machine.life.termination.get() == Some(&Termination::PowerLoss);
-                let ending = if witnessed.has_stopped {
+                let ending = if recorded.has_stopped {
                     Ending::Stop
                 } else if has_lost_power {
                     Ending::PowerLoss
@@ -628,8 +628,8 @@ impl Cluster {
                     Ending::Crash
                 };
 
-                logs.push(ProcessLog::new(id(broker), number, witnessed.events, ending));
-                times.push(witnessed.times);
+                logs.push(ProcessLog::new(id(broker), number, recorded.events, ending));
+                times.push(recorded.times);
             }
         }
         (logs, times)

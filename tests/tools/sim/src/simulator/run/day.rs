@@ -10,10 +10,10 @@ use klog_host::race;
 
 use super::Run;
 use super::cluster::{Cluster, TICK};
-use super::peace::{self, Cause, Peace};
+use super::false_alarms::{self, Cause, FalseAlarms};
 use crate::report::{Counts, Finding};
 use crate::simulator::chance::MS;
-use crate::simulator::clients::{self, Clients, Ending, Guest};
+use crate::simulator::clients::{self, Clients, Ending, JobClient};
 use crate::simulator::day::{Day, Edit, Job, ORDINARY_DAY};
 use crate::simulator::disk::MEMORY;
 use crate::simulator::executor::MachineId;
@@ -42,10 +42,10 @@ pub fn prepare(cluster: &Cluster, day: &Day) {
 /// Returns the clients' results, or `None` if the cluster has stalled.
 pub async fn live(run: &Run, clients: &Clients, day: &Day) -> Option<(Counts, Vec<Finding>)> {
     let cluster = &*run.cluster;
-    let peace = &Peace::new(run.cluster.clone());
-    let operator = Operator { run, cluster, clients, day, peace };
-    let result = beside(Box::pin(operator.work()), peace.watch()).await;
-    peace.look();
+    let false_alarms = &FalseAlarms::new(run.cluster.clone());
+    let operator = Operator { run, cluster, clients, day, false_alarms };
+    let result = beside(Box::pin(operator.work()), false_alarms.watch()).await;
+    false_alarms.look();
     result
 }
 
@@ -60,23 +60,23 @@ struct Operator<'a> {
     cluster: &'a Cluster,
     clients: &'a Clients,
     day: &'a Day,
-    peace: &'a Peace,
+    false_alarms: &'a FalseAlarms,
 }
 
 impl Operator<'_> {
     async fn work(&self) -> Option<(Counts, Vec<Finding>)> {
-        let guest = &mut self.guest().await?;
+        let job_client = &mut self.job_client().await?;
         for &job in &self.day.jobs {
             self.cluster.host.sleep(TICK * 40).await;
             self.cluster.note(format!("job: {}", serde_json::json!(job)));
             match job {
                 Job::RollingRestart { edit } => self.restart_all(edit).await,
-                Job::Maintenance { broker, ms } => self.maintain(guest, broker, ms).await,
-                Job::Create { topic } => self.create(guest, topic).await,
+                Job::Maintenance { broker, ms } => self.maintain(job_client, broker, ms).await,
+                Job::Create { topic } => self.create(job_client, topic).await,
                 Job::Remove { topic, by } => {
-                    self.timing_writes(0, self.remove(guest, topic, by)).await
+                    self.timing_writes(0, self.remove(job_client, topic, by)).await
                 }
-                Job::Fill { topic, only, by } => self.fill(guest, topic, only, by).await,
+                Job::Fill { topic, only, by } => self.fill(job_client, topic, only, by).await,
                 Job::Reboots { away, restart } => self.reboot_others(away, restart).await,
                 Job::SiteRestart { order, leaves_one_off, restart } => {
                     self.restart_site(order, leaves_one_off, restart).await
@@ -94,7 +94,7 @@ impl Operator<'_> {
         self.cluster.state().reach.has_acknowledged = acknowledged > 0;
         let result = self.clients.finish(self.run.patience).await;
         // No temporary file, and no directory of a deleted or moved replica, may stay behind.
-        self.await_no_complaint("leftover", || peace::leftover(self.cluster)).await;
+        self.await_no_complaint("leftover", || false_alarms::leftover(self.cluster)).await;
         Some(result)
     }
 
@@ -123,10 +123,10 @@ impl Operator<'_> {
         }
     }
 
-    async fn maintain(&self, guest: &mut Guest, broker: MachineId, ms: u32) -> Option<()> {
+    async fn maintain(&self, job_client: &mut JobClient, broker: MachineId, ms: u32) -> Option<()> {
         let meanwhile = async {
             self.cluster.host.sleep(millis(ms)).await;
-            self.in_time("a new replica does not lead", guest.stand_in_for(broker)).await
+            self.in_time("a new replica does not lead", job_client.stand_in_for(broker)).await
         };
         self.restart(broker, meanwhile).await?
     }
@@ -143,7 +143,7 @@ impl Operator<'_> {
 
     /// Stops a broker, awaits `meanwhile`, and waits until the broker is back and in sync.
     async fn restart<T>(&self, broker: MachineId, meanwhile: impl Future<Output = T>) -> Option<T> {
-        let Self { cluster, peace, .. } = self;
+        let Self { cluster, false_alarms, .. } = self;
         let down = async {
             let result = meanwhile.await;
             self.replace_container(broker);
@@ -151,10 +151,10 @@ impl Operator<'_> {
         };
 
         let was_controller = cluster.controller() == Some(broker);
-        peace.set_cause(Some(Cause::Restart { broker, was_controller }));
+        false_alarms.set_cause(Some(Cause::Restart { broker, was_controller }));
         let result = cluster.while_down(&[broker], Stop::ShutDown, down).await;
         self.await_recovery().await?;
-        peace.set_cause(None);
+        false_alarms.set_cause(None);
         Some(result)
     }
 
@@ -163,9 +163,9 @@ impl Operator<'_> {
         if self.run.recovers("not-healed").await { Some(()) } else { None }
     }
 
-    async fn create(&self, guest: &mut Guest, topic: usize) -> Option<()> {
-        self.in_time("a topic cannot be created", guest.create(topic)).await?;
-        self.in_time("a write is not acknowledged", guest.write(topic, 3, 200)).await?;
+    async fn create(&self, job_client: &mut JobClient, topic: usize) -> Option<()> {
+        self.in_time("a topic cannot be created", job_client.create(topic)).await?;
+        self.in_time("a write is not acknowledged", job_client.write(topic, 3, 200)).await?;
 
         // That is 200 partitions with three replicas each.
         if self.sizes(topic).len() >= 600 {
@@ -174,14 +174,14 @@ impl Operator<'_> {
         Some(())
     }
 
-    async fn remove(&self, guest: &mut Guest, topic: usize, by: Ending) -> Option<()> {
-        self.free_space(guest, topic, by).await?;
-        self.free_space(guest, topic, Ending::Deletion).await
+    async fn remove(&self, job_client: &mut JobClient, topic: usize, by: Ending) -> Option<()> {
+        self.free_space(job_client, topic, by).await?;
+        self.free_space(job_client, topic, Ending::Deletion).await
     }
 
     /// Makes a topic's records go `by` this means. Waits until every replica is empty, or has
     /// shrunk if it is compacted.
-    async fn free_space(&self, guest: &mut Guest, topic: usize, by: Ending) -> Option<()> {
+    async fn free_space(&self, job_client: &mut JobClient, topic: usize, by: Ending) -> Option<()> {
         let largest = || self.sizes(topic).into_iter().max();
         // `None` is below every size, so after a deletion not even an empty replica may stay.
         let limit = match by {
@@ -189,7 +189,7 @@ impl Operator<'_> {
             Ending::Retention => Some(0),
             Ending::Compaction => largest().map(|bytes| bytes * 2 / 3),
         };
-        self.in_time("a topic cannot be changed", guest.end(topic, by)).await?;
+        self.in_time("a topic cannot be changed", job_client.end(topic, by)).await?;
 
         let complaint = || match largest() {
             Some(bytes) if Some(bytes) > limit => {
@@ -224,31 +224,31 @@ impl Operator<'_> {
     /// means, and checks that the cluster recovers.
     async fn fill(
         &self,
-        guest: &mut Guest,
+        job_client: &mut JobClient,
         topic: usize,
         only: Option<MachineId>,
         by: Ending,
     ) -> Option<()> {
-        let Self { cluster, peace, .. } = self;
+        let Self { cluster, false_alarms, .. } = self;
         let brokers = || cluster.brokers().filter(|broker| only.is_none_or(|only| only == *broker));
         self.set_busy(false);
-        self.in_time("a topic cannot be created", guest.create(topic)).await?;
+        self.in_time("a topic cannot be created", job_client.create(topic)).await?;
         // From here on, these brokers may warn of a full disk and fall out of sync.
-        peace.set_cause(Some(Cause::Full { only }));
+        false_alarms.set_cause(Some(Cause::Full { only }));
         for broker in brokers() {
             cluster.world.disk(broker).room = Some(ROOM);
         }
 
         // Write until a broker reports a full disk. A cluster that is full everywhere must then
         // stop writing metadata.
-        let mut flooder = self.guest().await?;
+        let mut flooder = self.job_client().await?;
         let flood = async {
             loop {
                 flooder.write(topic, 3, 48 << 10).await;
             }
         };
         let stays_full = async {
-            let complaint = || (!peace.is_full()).then(|| "no disk is full".to_owned());
+            let complaint = || (!false_alarms.is_full()).then(|| "no disk is full".to_owned());
             self.await_no_complaint("not-full", complaint).await?;
             if only.is_none() {
                 self.falls_silent("full", FULL).await;
@@ -268,18 +268,18 @@ impl Operator<'_> {
         }
 
         // Once the records are gone, the brokers must have room and accept a write.
-        self.free_space(guest, topic, by).await?;
-        let complaint = || peace.is_full().then(|| "a disk stays full".to_owned());
+        self.free_space(job_client, topic, by).await?;
+        let complaint = || false_alarms.is_full().then(|| "a disk stays full".to_owned());
         self.await_no_complaint("not-freed", complaint).await?;
-        self.in_time("a write is not acknowledged", guest.write(0, 1, 1)).await?;
+        self.in_time("a write is not acknowledged", job_client.write(0, 1, 1)).await?;
 
         // Lift the limit, and delete the topic.
         for broker in brokers() {
             cluster.world.disk(broker).room = None;
         }
-        self.free_space(guest, topic, Ending::Deletion).await?;
+        self.free_space(job_client, topic, Ending::Deletion).await?;
         self.await_recovery().await?;
-        peace.set_cause(None);
+        false_alarms.set_cause(None);
         self.set_busy(true);
         Some(())
     }
@@ -289,8 +289,8 @@ impl Operator<'_> {
         self.clients.set_chores(is_busy);
     }
 
-    async fn guest(&self) -> Option<Guest> {
-        self.in_time("a new producer gets no id", self.clients.guest()).await
+    async fn job_client(&self) -> Option<JobClient> {
+        self.in_time("a new producer gets no id", self.clients.job_client()).await
     }
 
     // ---- Deadlines ----
@@ -299,7 +299,7 @@ impl Operator<'_> {
     async fn in_time<T>(&self, otherwise: &str, work: impl Future<Output = T>) -> Option<T> {
         let result = self.cluster.host.within(self.run.patience, Box::pin(work)).await;
         if result.is_none() {
-            self.peace.report("not-served", otherwise);
+            self.false_alarms.report("not-served", otherwise);
         }
         result
     }
@@ -313,7 +313,7 @@ impl Operator<'_> {
         let deadline = self.cluster.host.now() + self.run.patience * 2;
         while let Some(text) = complaint() {
             if self.cluster.host.now() >= deadline {
-                self.peace.report(class, &text);
+                self.false_alarms.report(class, &text);
                 return None;
             }
             self.cluster.host.sleep(TICK * 10).await;
@@ -347,7 +347,7 @@ impl Operator<'_> {
         work: impl Future<Output = Option<()>>,
     ) -> Option<()> {
         let host = &self.cluster.host;
-        let mut guest = self.guest().await?;
+        let mut job_client = self.job_client().await?;
         let round_trip_ms = u32::from(self.day.round_trip_ms);
         let flush_ms = u32::from(self.day.flush_ms);
         let limit_ms = 500 + 10 * round_trip_ms + 50 * flush_ms + more_ms;
@@ -357,10 +357,10 @@ impl Operator<'_> {
             loop {
                 let alarm = async {
                     host.sleep(millis(limit_ms)).await;
-                    self.peace.report("write-stalled", &late);
+                    self.false_alarms.report("write-stalled", &late);
                     std::future::pending().await
                 };
-                beside(guest.write(0, 1, 1), alarm).await;
+                beside(job_client.write(0, 1, 1), alarm).await;
                 host.sleep(TICK * 8).await;
             }
         };

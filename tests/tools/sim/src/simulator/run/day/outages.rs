@@ -12,7 +12,7 @@ use crate::simulator::lock;
 use crate::simulator::names::Names;
 use crate::simulator::plan::{Stop, millis};
 use crate::simulator::run::cluster::{TICK, id};
-use crate::simulator::run::peace::Cause;
+use crate::simulator::run::false_alarms::Cause;
 
 /// How long a partition may take to get a leader, apart from the name server's delays. A session
 /// may have to expire first.
@@ -76,7 +76,7 @@ impl Operator<'_> {
     }
 
     fn begin_outage(&self, restart: Restart) {
-        self.peace.set_cause(Some(Cause::Outage));
+        self.false_alarms.set_cause(Some(Cause::Outage));
         lock(&self.cluster.world.names).delay = millis(restart.lookup_ms.into());
         if restart.lookup_ms > 0 {
             self.cluster.note_tried("slow-names");
@@ -86,7 +86,7 @@ impl Operator<'_> {
     async fn end_outage(&self) -> Option<()> {
         self.await_recovery().await?;
         *lock(&self.cluster.world.names) = Names::default();
-        self.peace.set_cause(None);
+        self.false_alarms.set_cause(None);
         Some(())
     }
 
@@ -121,7 +121,8 @@ impl Operator<'_> {
 
         while let Some(text) = self.unserved(running) {
             if host.now() >= deadline {
-                self.peace.report("not-served", &format!("with {running:?} running, {text}"));
+                self.false_alarms
+                    .report("not-served", &format!("with {running:?} running, {text}"));
                 return None;
             }
             host.sleep(TICK).await;

@@ -2,12 +2,9 @@
 //!
 //! Brokers create that topic by themselves, so nobody would think of reassigning it.
 
-use std::sync::Arc;
-
 use serde_json::json;
 
 use crate::replica::io::BrokerState;
-use crate::server::error::ServerError;
 use crate::server::metadata::{Command, Metadata};
 use crate::server::shared::Shared;
 use crate::server::steps::parts::OFFSETS_TOPIC;
@@ -15,25 +12,20 @@ use crate::server::steps::parts::OFFSETS_TOPIC;
 /// With two replicas and min ISR 2, groups could not commit while either broker restarts.
 const REPLICAS: usize = 3;
 
-/// On the quorum's leader, starts the reassignment of each partition that has a single replica.
-pub async fn replicate(shared: Arc<Shared>) -> Result<(), ServerError> {
-    while shared.runs_after(shared.settings.heartbeat_interval).await {
-        // A replication factor that the operator has written is the same in any cluster.
-        let is_default = shared.settings.offsets_replicas(1) < shared.settings.offsets_replicas(3);
-        let is_active_controller = shared.quorum.heard().is_some();
-        if !is_default || !is_active_controller {
-            continue;
+/// Starts the reassignment of each partition that has a single replica. Returns whether there were
+/// none.
+pub async fn replicate(shared: &Shared, metadata: &Metadata) -> bool {
+    // A replication factor that the operator has written is the same in any cluster.
+    let is_default = shared.settings.offsets_replicas(1) < shared.settings.offsets_replicas(3);
+    let commands = if is_default { reassignments(metadata) } else { Vec::new() };
+    for command in &commands {
+        if shared.propose(command).await.is_err() {
+            break;
         }
-
-        for command in reassignments(&shared.metadata()) {
-            if shared.propose(&command).await.is_err() {
-                break;
-            }
-            let message = format!("gives {OFFSETS_TOPIC} more replicas, as the cluster has grown");
-            shared.warn_seldom("offsets-replicated", json!({}), &message);
-        }
+        let message = format!("gives {OFFSETS_TOPIC} more replicas, as the cluster has grown");
+        shared.warn_seldom("offsets-replicated", json!({}), &message);
     }
-    Ok(())
+    commands.is_empty()
 }
 
 fn reassignments(metadata: &Metadata) -> Vec<Command> {

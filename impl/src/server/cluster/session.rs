@@ -232,12 +232,11 @@ pub async fn await_active(shared: &Shared, epoch: BrokerEpoch) -> Result<(), Ser
     Ok(())
 }
 
-/// Starts the tasks that expire sessions, fit min ISR, replicate the groups' offsets and rebalance
-/// leaders while this broker leads the quorum.
+/// Starts the tasks that expire sessions, fit the defaults to the cluster and rebalance leaders
+/// while this broker leads the quorum.
 pub fn start_leaders_duties(shared: &Arc<Shared>) -> Result<(), ServerError> {
     shared.spawn("sessions", expire_sessions(shared.clone()))?;
-    shared.spawn("min-isr", fit_min_isr(shared.clone()))?;
-    shared.spawn("offsets-topic", offsets_topic::replicate(shared.clone()))?;
+    shared.spawn("defaults", fit_defaults(shared.clone()))?;
     if shared.settings.rebalances {
         shared.spawn("leaders", rebalance(shared.clone()))?;
     }
@@ -284,8 +283,8 @@ async fn fence_silent(shared: &Shared) {
 }
 
 /// On the quorum's leader, changes a partition's default min ISR once a reassignment has taken it
-/// from one replica to several, or back.
-async fn fit_min_isr(shared: Arc<Shared>) -> Result<(), ServerError> {
+/// from one replica to several, or back. Also replicates the groups' offsets in a grown cluster.
+async fn fit_defaults(shared: Arc<Shared>) -> Result<(), ServerError> {
     let mut checked_index = 0;
     while shared.runs_after(TICK * 5).await {
         let metadata = shared.metadata();
@@ -296,7 +295,7 @@ async fn fit_min_isr(shared: Arc<Shared>) -> Result<(), ServerError> {
 
         if metadata.has_unfitting_min_isr() {
             shared.propose(&CommandV6::FitMinIsr).await.ok();
-        } else {
+        } else if offsets_topic::replicate(&shared, &metadata).await {
             checked_index = metadata.index;
         }
     }

@@ -38,6 +38,7 @@ need() {
   for name; do
     has "$name" && continue
     case $name in
+      chromedriver) missing+=(chromium-driver) ;;
       javac) missing+=(openjdk-25-jdk-headless) ;;
       mvn) missing+=(maven) ;;
       ps) missing+=(procps) ;;
@@ -60,8 +61,15 @@ need() {
   fail "apt-get could not install ${missing[*]}; see its error above, and run this again"
 }
 
-# Takes a folder below $TOOLS and a package of conda-forge. Fails if there is no micromamba.
-from_conda() {
-  [[ -d $TOOLS/$1/bin ]] && return
-  has micromamba && run micromamba create --quiet --yes -p "$TOOLS/$1" -c conda-forge "$2"
+# Puts a program on the PATH. If it is missing, it comes from conda-forge's package of that name, or
+# else from the command that follows, which installs it in $TOOLS/NAME/bin.
+need_tool() {
+  PATH=$PATH:$TOOLS/$1/bin
+  has "$1" && return
+  has micromamba && run micromamba create --quiet --yes -p "$TOOLS/$1" -c conda-forge "$1" && return
+  run "${@:2}"
+}
+
+need_go() {
+  need_tool go fail 'missing: go; install Go 1.27'
 }

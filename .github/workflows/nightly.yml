@@ -1,4 +1,4 @@
-# Every stage of .ci/run that is not in the gate. Stages that share a build share a job.
+# `.ci/run --all`, and the stages that measure or hunt.
 name: Nightly
 
 on:
@@ -20,14 +20,12 @@ jobs:
       fail-fast: false
       matrix:
         stages:
-          - workflow rustdoc packages upgrade-older
-          - brokers clients upgrade browser drivers tutorial
-          - engine slow-config slow-model slow-code tasks guides audit walks simulator results kafka
-          - mutants planted former-faults
+          - --all
+          - long
+          - mutants
           - libraries benchmark
-          - counts million
-          - census
-          - billion
+          - advisories drivers packages tutorial
+          - counts
     steps:
       - uses: actions/checkout@v5
         with:

@@ -13,7 +13,7 @@ use xtask::{bench, core_set, cross_check, kafka_traces, record, rule_mutants, th
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// The commands of maintainers. For a long one, set CARGO_PROFILE_DEV_OPT_LEVEL=2.
+/// The commands of maintainers. Run a long one with `cargo run --profile thorough -p xtask`.
 #[derive(Debug, Parser)]
 #[command(bin_name = "cargo xtask")]
 enum Task {

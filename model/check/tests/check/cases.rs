@@ -29,7 +29,7 @@ const ORIGINS: [&str; 11] = [
 /// generic function whose name stands on a line of its own in `on_both_disks! { .. }`.
 fn has_test(source: &str, name: &str) -> bool {
     let mut lines: Vec<&str> = source.lines().map(str::trim).collect();
-    // A slow test counts, because `.ci/run slow` runs it.
+    // A slow test counts, because `.ci/run --all` runs it.
     lines.retain(|line| *line != r#"#[ignore = "slow"]"#);
     let is_signature = |line: &str| {
         let rest = line.strip_prefix("fn ").and_then(|rest| rest.strip_prefix(name));

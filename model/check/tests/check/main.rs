@@ -18,6 +18,7 @@ mod first_screen;
 mod formats;
 mod free_play;
 mod given;
+mod installed;
 mod invariants;
 mod narration;
 mod own_rules;

@@ -36,7 +36,7 @@ fn exports(format: &str) -> Vec<(String, Trace, String)> {
 /// Pipes `input` through a program and returns its standard output.
 fn pipe(command: &mut Command, input: &str) -> String {
     let command = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut process = command.spawn().expect(".ci/run browser installs the program");
+    let mut process = command.spawn().expect(".ci/run --all installs the program");
     let mut stdin = process.stdin.take().expect("it is piped");
     // Write from another thread: the program may fill its output pipe before it has read
     // everything.

@@ -22,7 +22,7 @@ fn instructions(depth: u64, steps: u64) -> u64 {
     valgrind.args(["--tool=callgrind", "--callgrind-out-file=/dev/null"]);
     valgrind.arg(env::current_exe().expect("a test")).args(["--exact", TEST]);
     let counted = valgrind.env(WORK, format!("{depth} {steps}")).output();
-    let counted = counted.expect(".ci/run browser installs valgrind");
+    let counted = counted.expect(".ci/run --all installs valgrind");
     let stderr = String::from_utf8_lossy(&counted.stderr);
     assert!(counted.status.success(), "{stderr}");
     let number = stderr.split("Collected : ").nth(1).and_then(|after| after.lines().next());

@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 /// Runs a download command, and panics if it fails.
 fn fetch(package: &str, command: &mut Command) {
     let Output { status, stderr, .. } =
-        command.output().expect(".ci/run browser installs the program");
+        command.output().expect(".ci/run --all installs the program");
     assert!(status.success(), "cannot fetch {package}: {}", String::from_utf8_lossy(&stderr));
 }
 

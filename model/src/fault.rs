@@ -13,8 +13,8 @@
 //! proof of the protocol reads the text instead, and a test compares the two.
 //!
 //! The suite, `check list faults` and the trace catalogue follow from the entry. The same bug in
-//! the real code is a mutant, and goes into `impl/mutated/build/table.rs`. A fault that cites Kafka
-//! also needs a row in `releases/history.rs`.
+//! the real code is a mutant, and goes into `tests/mutants/src/table/faults.rs`. A fault that cites
+//! Kafka also needs a row in `releases/history.rs`.
 
 use std::sync::Arc;
 

@@ -46,8 +46,8 @@ pub(crate) const IMPLIED: &str = "drops_uncomparable_log";
 /// The start of the panic message when a one-line rule evaluates to an invalid result.
 pub(crate) const FAILED: &str = "the rule `";
 
-/// Returns the rules that `cargo xtask bench` and the tests run in both one-line and built-in
-/// form: five known faults, then five correct rules.
+/// Returns the rules that the tests run in both one-line and built-in form: five known faults, then
+/// five correct rules.
 pub fn samples() -> Vec<(String, Option<Fault>)> {
     let broken = [
         ("joins", Fault::JoinAtHwOnly),

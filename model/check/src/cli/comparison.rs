@@ -1,7 +1,7 @@
 //! `check list models`: the other public models of Kafka's ISR replication, compared with this one.
 //!
 //! Each statement about a model is based on the commit that its entry names. The TLC figures come
-//! from our own runs on two cores. The tests of `cargo xtask twin` assert the first model's
+//! from our own runs on two cores. `model/tests/engine/kip320.rs` asserts the first model's
 //! figures.
 
 pub struct PublicModel {
@@ -21,7 +21,7 @@ pub const MODELS: &[PublicModel] = &[
         lacks: "fetches as messages, crashes, data loss, min ISR, acks, ELR, broker epochs, \
                 liveness",
         figures: "Kip320 (3 replicas, 2 offsets, 2 records, epochs 0 to 2) has 737,794 states, in \
-                  TLC and in `cargo xtask twin`",
+                  TLC and in our engine",
     },
     PublicModel {
         repository: "divijvaidya/kafka-specification",

@@ -14,25 +14,6 @@ pub enum Change {
     Duplicated,
     /// An array item is swapped with the next.
     Reordered,
-    /// A whole step is dropped, duplicated or swapped with the next.
-    OfStep,
-}
-
-impl Change {
-    /// The kinds of corruption that change a single line of a trace.
-    pub const OF_FIELDS: [Self; 4] =
-        [Self::Flipped, Self::Dropped, Self::Duplicated, Self::Reordered];
-
-    /// The name in the output of `cargo xtask corrupt`.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Flipped => "flipped",
-            Self::Dropped => "dropped",
-            Self::Duplicated => "duplicated",
-            Self::Reordered => "reordered",
-            Self::OfStep => "as a whole",
-        }
-    }
 }
 
 /// A JSON value that differs from the original in one location.

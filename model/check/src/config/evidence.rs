@@ -216,7 +216,7 @@ impl Keeping {
                 "if the nodes have data, first save it with `docker compose stop` and `cp`, not \
                  `down`",
                 "any edit replaces a container, and a new volume or folder is empty. Put each copy \
-                 there, with its owner, before its node starts again",
+                 there, with its owner, before its node starts again. Give no two nodes one copy",
             ),
             Self::AddNodes => Change::new(
                 "if the nodes have data, edit none of them, but make these changes in new nodes",

@@ -19,6 +19,7 @@ mod kustomize;
 mod log;
 mod mounts;
 mod operators;
+mod pods;
 mod properties;
 mod shell;
 mod startup;

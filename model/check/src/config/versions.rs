@@ -28,7 +28,7 @@ const WITH_EPOCHS: Version = Version(0, 11, 0);
 const WITH_ONE_FORMAT: Version = Version(3, 0, 1);
 /// The first release whose KRaft controller reads `unclean.leader.election.enable` (KAFKA-12670).
 pub const WITH_UNCLEAN_KRAFT: Version = Version(3, 9, 0);
-const WITHOUT_ZOOKEEPER: Version = Version(4, 0, 0);
+pub const WITHOUT_ZOOKEEPER: Version = Version(4, 0, 0);
 /// The first metadata version with which the ELR can be turned on.
 const WITH_ELR: Version = Version(4, 0, 1);
 pub const WITH_ELR_BY_DEFAULT: Version = Version(4, 1, 0);

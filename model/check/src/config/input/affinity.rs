@@ -5,7 +5,8 @@ use crate::config::domains::Domain;
 
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 
-pub fn domains(pod: &Node) -> Vec<Domain> {
+/// `labels` are those of the pods. Strimzi gives them labels of its own.
+pub fn domains(pod: &Node, labels: Option<&Node>) -> Vec<Domain> {
     let selector = pod.at(&["nodeSelector"]).and_then(|labels| labels.map().ok());
     let selected = selector.into_iter().flatten().map(|(label, value)| (label.as_str(), value));
     let named = pod.at(&["nodeName"]).map(|name| ("hostname", name));
@@ -19,7 +20,22 @@ pub fn domains(pod: &Node) -> Vec<Domain> {
         required.filter_map(|one| one.text_at(&["key"]).zip(only_item(one.at(&["values"])?)));
 
     let pinned = selected.chain(named).chain(required);
-    pinned.filter_map(|(label, value)| domain(label, value.text().ok()?)).collect()
+    let pinned = pinned.filter_map(|(label, value)| domain(label, value.text().ok()?));
+
+    let terms = pod.at(&["affinity", "podAffinity"]).into_iter().flat_map(|it| it.list(REQUIRED));
+    pinned.chain(terms.filter_map(|term| with_each_other(term, labels))).collect()
+}
+
+/// Returns the domain in which a term of a pod affinity keeps the pods together, if it does.
+fn with_each_other(term: &Node, labels: Option<&Node>) -> Option<Domain> {
+    let selector = term.at(&["labelSelector", "matchLabels"])?.map().ok()?;
+    let is_own = |(label, value): (&String, &Node)| match labels {
+        Some(labels) => labels.text_at(&[label]) == value.text().ok(),
+        None => label.starts_with("strimzi.io/"),
+    };
+    let name: Vec<_> = selector.values().flat_map(Node::text).collect();
+    let key = term.text_at(&["topologyKey"]).filter(|_| selector.iter().all(is_own))?;
+    domain(key, &name.join(" "))
 }
 
 fn only_item(list: &Node) -> Option<&Node> {

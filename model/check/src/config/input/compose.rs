@@ -1,6 +1,7 @@
 //! Reads the services of Docker Compose files. Where Compose would merge in another file, nothing
 //! is guessed: the answer is to check the output of `docker compose config`.
 
+mod links;
 mod project;
 
 use std::collections::BTreeMap;
@@ -65,6 +66,7 @@ pub fn read(sources: &mut Sources, documents: &[&Node], disk: &Disk<'_>) -> Resu
         }
     }
 
+    let mut members = Vec::new();
     for service in &services {
         let Service { name, project, .. } = service;
         let is_repeated = !std::ptr::eq(by_name[name], service);
@@ -76,9 +78,11 @@ pub fn read(sources: &mut Sources, documents: &[&Node], disk: &Disk<'_>) -> Resu
         service.note_mentions(sources, &container);
         if container.runs_node() {
             service.check_start(sources);
+            members.push(links::Member::of(service, &container));
         }
         container.read(sources)?;
     }
+    links::check(sources, &services, &members);
 
     if projects.iter().any(Project::has_used_default) {
         sources.require("the shell that starts Compose sets none of the file's variables");

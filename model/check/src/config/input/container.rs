@@ -20,7 +20,7 @@ use crate::config::evidence::{Fact, RUNNING};
 use crate::config::quoting::quoted;
 use crate::config::settings::{Key, is_acks};
 use crate::config::sources::{Rank, Scope, Sources, Stated};
-use crate::config::versions::METADATA;
+use crate::config::versions::{METADATA, Version, WITHOUT_ZOOKEEPER};
 
 /// Settings that only a broker or a controller has.
 pub const OF_NODES: [&str; 5] =
@@ -153,6 +153,13 @@ impl Container<'_> {
 
         if has_role("broker") {
             sources.add_brokers(&self.name, self.count.map(|n| n.to_string()).as_deref(), &place);
+        }
+        if Version::of(&self.release) >= Some(WITHOUT_ZOOKEEPER)
+            && !settings.contains_key("process.roles")
+            && let Some((_, place)) = settings.get("zookeeper.connect").and_then(startup::literal)
+        {
+            let why = "Kafka 4 does not start with ZooKeeper; run 3.9 until you have migrated";
+            sources.doubt(Fact::Start, format!("{place}: {why}"));
         }
         startup::count_controllers(sources, &settings, count, &place);
         sources.add_release(self.release.clone());

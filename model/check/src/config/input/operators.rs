@@ -11,7 +11,7 @@ use crate::config::evidence::{Danger, Fact, Keeping, RUNNING, Spot, Target};
 use crate::config::quoting::quoted;
 use crate::config::settings::Key;
 use crate::config::sources::{Rank, Scope, Sources, Stated, Zones, completed};
-use crate::config::versions::METADATA;
+use crate::config::versions::{METADATA, Version};
 
 pub const STRIMZI: &str = "kafka.strimzi.io";
 pub const CONFLUENT: &str = "platform.confluent.io";
@@ -103,6 +103,12 @@ impl Cluster {
         let metadata =
             kafka.at(&["metadataVersion"]).or(node.at(&["status", "kafkaMetadataVersion"]));
         if let Some(version) = metadata {
+            let minor = |node: &Node| Version::of(&node.stated()).map(|it| (it.0, it.1));
+            if kafka.at(&["version"]).and_then(minor).is_some_and(|own| Some(own) < minor(version))
+            {
+                let why = "the operator refuses a metadata version above the release; lower it";
+                sources.doubt(Fact::Start, format!("{}: {why}", version.place));
+            }
             sources.add_version(
                 &Scope::All,
                 METADATA,
@@ -190,7 +196,9 @@ impl Cluster {
             let nodes = sources.place(name);
             nodes.brokers = if roles.contains("broker") { count } else { 0 };
             nodes.controllers = if roles.contains("controller") { count } else { 0 };
-            nodes.domains.extend(owner.at(&POD).into_iter().flat_map(affinity::domains));
+            nodes
+                .domains
+                .extend(owner.at(&POD).into_iter().flat_map(|pod| affinity::domains(pod, None)));
         }
         let danger = if roles.contains("broker") { Danger::LostLogs } else { Danger::LostMetadata };
 
@@ -304,7 +312,7 @@ impl Cluster {
             if let Some(pod) = kafka.at(&["spec", "kafka"]).and_then(|spec| spec.at(&POD))
                 && pool.at(&["spec"]).is_some_and(|spec| spec.at(&POD).is_none())
             {
-                sources.place(&pool_name(pool)).domains.extend(affinity::domains(pod));
+                sources.place(&pool_name(pool)).domains.extend(affinity::domains(pod, None));
             }
 
             // The operator names a claim after the volume, the cluster and the pool.

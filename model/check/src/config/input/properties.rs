@@ -386,17 +386,28 @@ impl Section {
         let value = |name| self.values_of(&[name]).next_back().and_then(startup::literal);
         let host_of = |list| {
             let hosts = startup::hosts(list).filter(|host| !["", "0.0.0.0", "[::]"].contains(host));
-            let hosts: BTreeSet<_> =
-                hosts.map(|host| host.replace("127.0.0.1", "localhost")).collect();
+            let hosts: BTreeSet<_> = hosts
+                .map(|host| if startup::is_loopback(host) { "localhost" } else { host })
+                .collect();
             // A node with several names may share only that of a proxy with the others.
-            hosts.first().filter(|_| hosts.len() == 1).cloned().map(Domain::Host)
+            hosts.first().filter(|_| hosts.len() == 1).map(|host| Domain::Host((*host).to_owned()))
         };
 
         if let Scope::Broker(name) = scope {
             let nodes = sources.place(name);
-            nodes.brokers = 1;
+            let is_new = std::mem::replace(&mut nodes.brokers, 1) == 0;
             let listeners = value("advertisedlisteners").or(value("listeners"));
-            nodes.domains.extend(listeners.and_then(|(list, _)| host_of(list)));
+            let host = listeners.and_then(|(list, _)| host_of(list));
+            nodes.domains.extend(host.clone());
+
+            // A printed setting may be that of a container, which has folders of its own.
+            let is_of_host = is_new && self.container.is_none() && !self.is_printed;
+            if let (Some(host), Some((folders, place)), true) = (host, value("logdirs"), is_of_host)
+            {
+                for folder in folders.split(',').map(str::trim).filter(|it| it.starts_with('/')) {
+                    startup::take(sources, "folder", format!("{host:?} {folder}"), 1, place);
+                }
+            }
         }
 
         // The servers of a dynamic quorum may be only some of its voters, unless they are local.

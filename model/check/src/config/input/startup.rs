@@ -3,6 +3,7 @@
 //! Only a contradiction counts. A setting that is left out may come from the image or a script.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use super::container::Named;
 use super::properties::has_role;
@@ -74,6 +75,11 @@ pub fn hosts(list: &str) -> impl Iterator<Item = &str> {
     })
 }
 
+pub fn is_loopback(host: &str) -> bool {
+    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    host == "localhost" || address.is_ok_and(|address| address.is_loopback())
+}
+
 fn id(settings: &Named) -> Option<(&str, &str)> {
     // -1 is Kafka's default, and means that no id is set.
     IDS.iter().filter_map(|name| literal(settings.get(*name)?)).find(|(id, _)| *id != "-1")
@@ -94,7 +100,8 @@ pub fn check_node(sources: &mut Sources, settings: &Named) {
             }
             _ => continue,
         };
-        let why = format!("Kafka refuses this value of {name}; write {expected}, without quotes");
+        let quotes = if value.contains(['"', '\'']) { ", without quotes" } else { "" };
+        let why = format!("Kafka refuses this value of {name}; write {expected}{quotes}");
         sources.doubt(Fact::Start, format!("{place}: {why}"));
     }
 

@@ -9,6 +9,7 @@ use super::command::{START, TOOLS};
 use super::container::{Container, OF_NODES, Platform, release_of};
 use super::disk::Disk;
 use super::mounts::{Content, Keeps, Mount, NEW_FOLDER, changes_with_pod};
+use super::pods::check_quorum;
 use super::tree::Node;
 use super::writers::Reach;
 use super::{affinity, images, properties, shell, unread};
@@ -114,6 +115,7 @@ pub fn read(
         let described = Container { template: set.template()?, ..described };
         if described.runs_node() {
             described.read(sources)?;
+            check_quorum(sources, node, container, &described);
         }
         Ok(described.runs_node())
     })?;
@@ -260,7 +262,10 @@ impl StatefulSet<'_> {
             read_only: read_only.filter(|field| field.may_be_true()),
             count: count.map_or(Some(1), |count| count.text().ok()?.parse().ok()),
             counted_at: &count.unwrap_or(self.node).place,
-            domains: affinity::domains(self.pod),
+            domains: affinity::domains(
+                self.pod,
+                self.node.at(&["spec", "template", "metadata", "labels"]),
+            ),
             disk,
         })
     }
@@ -342,12 +347,6 @@ impl StatefulSet<'_> {
                 );
                 Stated::unknown(why, &place.to_string())
             };
-            // The name of a pod is no number, although it ends with one.
-            if variable.text_at(&["valueFrom", "fieldRef", "fieldPath"]) == Some("metadata.name")
-                && (name.ends_with("_NODE_ID") || name.ends_with("_BROKER_ID"))
-            {
-                stated.value = Ok(format!("{}-0", self.name()).into());
-            }
             let literal = variable.text_at(&["value"]);
             if let Some(expanded) = literal.and_then(|text| with_variable(text, &variables)) {
                 stated.value = Ok(expanded.into());

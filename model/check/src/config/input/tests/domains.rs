@@ -36,6 +36,18 @@ fn the_containers_of_one_compose_project_share_a_host() {
 }
 
 #[test]
+fn pods_that_must_be_with_each_other_share_a_host() {
+    for (app, expected) in [("kafka", &["all 3 brokers share one host"][..]), ("cache", &[])] {
+        let term =
+            format!("{{labelSelector: {{matchLabels: {{app: {app}}}}}, topologyKey: k/hostname}}");
+        let required = format!("{{requiredDuringSchedulingIgnoredDuringExecution: [{term}]}}");
+        let labels = "metadata: {labels: {app: kafka}}";
+        let pod = format!("    {labels}\n    spec:\n      affinity: {{podAffinity: {required}}}\n");
+        assert_together(&[&STATEFUL_SET.replace("    spec:\n", &pod)], expected);
+    }
+}
+
+#[test]
 fn pods_share_what_their_template_binds_them_to() {
     let terms = |values| {
         let key = "key: kubernetes.io/hostname, operator: In";

@@ -4,12 +4,13 @@
 
 use super::containers::{STATEFUL_SET, VOLUME, beside, compose};
 use super::evidence::{KAFKA, dangers, pool};
-use super::{assert_doubts, assert_warns, doubts, file, plan_of, read, rows};
+use super::{assert_doubts, assert_warns, doubts, file, plan_of, planned, read, rows};
 use crate::config::groups::{Flags, Plan, plan};
 use crate::config::input::folder::names_kafka;
 
 const WRITES: &str = "may delete or change the data";
 const READ_ONLY: &str = "on a read-only volume";
+const VOTERS: &str = "1@kafka-1:1,2@kafka-2:1,3@kafka-3:1";
 const UNKNOWN_FIELD: &str = "does to the node is not known";
 
 #[track_caller]
@@ -116,6 +117,107 @@ fn piped(text: &str) -> Plan {
     plan(&super::super::read(&[file("-", text)], &|_| None).unwrap(), &Flags::default()).unwrap()
 }
 
+/// Returns the safe Compose file with three controllers, which have these further fields.
+fn controllers(voters: &str, fields: [&str; 3]) -> String {
+    let quorum = "'KAFKA_PROCESS_ROLES=broker,controller', 'KAFKA_CONTROLLER_QUORUM_VOTERS";
+    (1..).zip(fields).fold(with_variables(&format!("{quorum}={voters}'")), |text, (id, field)| {
+        text.replace(&format!("  kafka-{id}:\n"), &format!("  kafka-{id}:\n    {field}\n"))
+    })
+}
+
+#[test]
+fn each_voter_must_be_at_its_address() {
+    const ELSEWHERE: &str = "is not at this address";
+    let local = "1@localhost:1,2@127.0.0.1:2,3@localhost:3";
+    let renamed = "1@kafka-1:1,2@kafka-2:1,3@third:1";
+    for (voters, fields, doubt) in [
+        (local, [""; 3], ELSEWHERE),
+        (local, ["network_mode: host"; 3], ""),
+        ("1@kafka-2:1,2@kafka-1:1,3@kafka-3:1", [""; 3], ELSEWHERE),
+        ("1@a.example:1,2@10.0.0.1:2,3@app-kafka-3-1:1", [""; 3], ""),
+        (renamed, [""; 3], "voter 3 is not at"),
+        (renamed, ["", "", "container_name: third"], ""),
+        (renamed, ["", "", "networks: {default: {aliases: [third]}}"], ""),
+        (VOTERS, ["", "", "networks: [back]"], "is on no network of this node"),
+        (VOTERS, ["", "", "networks: [back, default]"], ""),
+    ] {
+        assert_doubt(&controllers(voters, fields), doubt);
+    }
+}
+
+#[test]
+fn no_node_may_wait_in_vain() {
+    const UNHEALTHY: &str = "may not be healthy";
+    let healthy = "depends_on: {kafka-1: {condition: service_healthy}}";
+    for (fields, doubt) in [
+        (["", healthy, healthy], UNHEALTHY),
+        (["", healthy, "depends_on: [kafka-2]"], UNHEALTHY),
+        (["", "", healthy], ""),
+        (["", "depends_on: [kafka-1]", "depends_on: [kafka-2]"], ""),
+        (["depends_on: [kafka-2]", "depends_on: [kafka-1]", ""], "wait for each other"),
+        (["depends_on: [zookeeper]", "", ""], "no file defines this service"),
+        (["depends_on: {zookeeper: {required: false}}", "", ""], ""),
+    ] {
+        assert_doubt(&controllers(VOTERS, fields), doubt);
+    }
+}
+
+#[test]
+fn the_pods_must_become_the_voters() {
+    let index = r#"fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']""#;
+    let pods = |of_set: &str, probe: &str| {
+        let variables = [
+            "{name: KAFKA_PROCESS_ROLES, value: 'broker,controller'}",
+            "{name: KAFKA_CONTROLLER_QUORUM_VOTERS, value: '0@a:9093,1@b:9093,2@c:9093'}",
+            &format!("{{name: KAFKA_NODE_ID, valueFrom: {{fieldRef: {{{index}}}}}}}"),
+        ];
+        let set = in_container(probe).replace("  replicas:", &format!("  {of_set}\n  replicas:"));
+        set + &variables.map(|variable| format!("            - {variable}\n")).concat()
+    };
+    let probe = |port| format!("readinessProbe: {{tcpSocket: {{port: {port}}}}}");
+    for (text, doubt) in [
+        (pods("", ""), ""),
+        (pods("ordinals: {start: 1}", ""), "the pods count from 1"),
+        (pods("", &probe(9092)), "the other pods wait for the first"),
+        (pods("", &probe(9093)), ""),
+        (pods("podManagementPolicy: Parallel", &probe(9092)), ""),
+    ] {
+        assert_doubt(&text, doubt);
+    }
+}
+
+#[test]
+fn a_release_must_support_its_metadata() {
+    let with_zookeeper = with_variables("KAFKA_ZOOKEEPER_CONNECT=z:1");
+    assert_doubt(&with_zookeeper, "does not start with ZooKeeper");
+    let older = doubts(&plan_of(&with_zookeeper.replace("4.1.0", "3.9.1")));
+    assert!(!older.iter().any(|doubt| doubt.contains("does not start")), "{older:?}");
+
+    for (metadata, is_refused) in [("4.3-IV0", true), ("4.1-IV1", false)] {
+        let versions = format!("{{version: 4.1.0, metadataVersion: {metadata}}}");
+        let kafka =
+            format!("apiVersion: kafka.strimzi.io/v1\nkind: Kafka\nspec: {{kafka: {versions}}}");
+        let doubts = doubts(&plan_of(&kafka));
+        assert_eq!(doubts.iter().any(|it| it.contains("above the release")), is_refused);
+    }
+}
+
+#[test]
+fn brokers_on_one_host_need_folders_of_their_own() {
+    for (hosts, second_folder, is_refused) in [
+        (["localhost", "127.0.0.2"], "/data", true),
+        (["localhost", "127.0.0.2"], "/data2", false),
+        (["a", "b"], "/data", false),
+    ] {
+        let broker = |id, host, folder| {
+            format!("node.id={id}\nadvertised.listeners=A://{host}:{id}\nlog.dirs={folder}\n")
+        };
+        let files = [broker(1, hosts[0], "/data"), broker(2, hosts[1], second_folder)];
+        let plan = planned(&[&files[0], &files[1]], &Flags::default()).unwrap();
+        assert_eq!(doubts(&plan).iter().any(|it| it.contains("this folder")), is_refused);
+    }
+}
+
 #[test]
 fn the_nodes_must_form_one_cluster() {
     let quorum = |voters: &str| {
@@ -123,7 +225,7 @@ fn the_nodes_must_form_one_cluster() {
             "'KAFKA_PROCESS_ROLES=broker,controller', 'KAFKA_CONTROLLER_QUORUM_VOTERS={voters}'"
         )
     };
-    let three = with_variables(&quorum("1@a:1,2@b:1,3@c:1"));
+    let three = with_variables(&quorum(VOTERS));
     let variable = |name, value| format!("{STATEFUL_SET}            - {{name: {name}, {value}}}\n");
     let id = |value| variable("KAFKA_NODE_ID", value);
     let export = "command: [sh, -c, 'export KAFKA_NODE_ID=${POD##*-}; /etc/kafka/docker/run']";
@@ -145,7 +247,7 @@ fn the_nodes_must_form_one_cluster() {
         (with_field("ports: ['127.0.0.%:9092:9092']"), ""),
         (with_field("container_name: kafka"), "this container name"),
         (id("value: '1'"), "several nodes have this id"),
-        (id("valueFrom: {fieldRef: {fieldPath: metadata.name}}"), "refuses this value of node.id"),
+        (id("valueFrom: {fieldRef: {fieldPath: metadata.name}}"), "use the label"),
         (id("value: '1'").replace("  env:", &format!("  {export}\n          env:")), ""),
         (pods.replace("replicas: 3", "replicas: 1"), "start 1 of these 3 controllers"),
         (pods.replace("replicas: 3", "replicas: 5"), "not in this list"),

@@ -28,6 +28,7 @@ mod released_designs;
 mod sweep;
 mod symbolic;
 mod tie;
+mod transcripts;
 mod typed;
 mod walk_cli;
 

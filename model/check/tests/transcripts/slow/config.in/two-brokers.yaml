@@ -1,0 +1,8 @@
+kind: Kafka
+spec:
+  kafka:
+    version: 4.1.0
+    config: {default.replication.factor: 3, min.insync.replicas: 2}
+---
+kind: KafkaNodePool
+spec: {replicas: 2, roles: [broker, controller], storage: {type: persistent-claim}}

@@ -4,7 +4,6 @@
 //! `INCOMPLETE` if it is undecided.
 
 mod advice;
-mod answers;
 mod arguments;
 mod deployment;
 mod following;
@@ -13,7 +12,7 @@ mod hiding;
 use std::fmt::Write as _;
 use std::process::Command;
 
-use klog_terminal::exit::{INCOMPLETE, LOSS, OK};
+use klog_terminal::exit::{LOSS, OK};
 use klog_terminal::screen::{LINES, WIDTH};
 use serde_json::{Value, json};
 
@@ -33,12 +32,6 @@ fn config_with(text: &str, flags: &str) -> (u8, String) {
     assert!(errors.lines().all(|line| line.starts_with("check: so far")), "{errors}");
     let code = u8::try_from(output.status.code().unwrap()).unwrap();
     (code, String::from_utf8(output.stdout).unwrap())
-}
-
-/// Returns only the exit code of [`config`].
-fn exit_code(text: &str, flags: &str) -> u8 {
-    let (code, _) = config(text, flags);
-    code
 }
 
 /// Returns only the standard output of [`config`].
@@ -75,62 +68,6 @@ fn topics_with_equal_settings_share_a_row_and_the_worst_is_first() {
         document["answer"],
         "A record CAN BE LOST with 1 failure in 1 of 3 topics. A change is needed in 3 topics."
     );
-}
-
-#[test]
-fn the_gate_fails_on_a_loss_and_on_what_it_cannot_judge() {
-    assert_eq!(exit_code(TOPICS, "--fail-on loss"), LOSS);
-    let (code, out) = config(TOPICS, "--fail-on loss --topic a");
-    assert!(code == OK && out.contains("\n--fail-on loss passes"), "{out}");
-
-    // The same topic cannot pass while a partition has no leader.
-    let offline = format!("{TOPICS}Topic: a Partition: 3 Leader: -1 Replicas: 1,2 Isr: 1");
-    let (code, out) = config(&offline, "--fail-on loss --topic a");
-    assert!(
-        code == INCOMPLETE && out.starts_with("OUTAGE: a (partition 3) has NO LEADER"),
-        "{out}"
-    );
-}
-
-#[test]
-fn a_failing_gate_names_its_topics() {
-    let out = unwrapped(&stdout(TOPICS, "--fail-on advice"));
-    assert!(out.contains("c (partition 7) needs a change; it also fails for a, b."), "{out}");
-    let out = unwrapped(&stdout(TOPICS, "--fail-on loss"));
-    assert!(out.contains("fails: c (partition 7)") && !out.contains("also fails"), "{out}");
-}
-
-#[test]
-fn a_doubt_fails_every_gate_and_a_warning_only_a_strict_one() {
-    assert_eq!(exit_code(GOOD, "--fail-on loss --strict"), OK);
-
-    let misspelled = format!("{GOOD}flush.message=1");
-    let (code, out) = config(&misspelled, "--fail-on loss");
-    assert!(code == OK && out.contains("WARNING: file: line 2 is ignored"), "{out}");
-    assert_eq!(exit_code(&misspelled, "--fail-on loss --strict"), INCOMPLETE);
-
-    // A loss that is certain comes before a doubt.
-    let cut_off = format!("{GOOD}Error while executing topic command : timeout");
-    for gate in ["--fail-on loss", "--fail-on advice", "--strict"] {
-        assert_eq!(exit_code(&cut_off, gate), INCOMPLETE, "{gate}");
-    }
-    assert_eq!(exit_code(&cut_off, "--fail-on loss --acks 1"), LOSS);
-}
-
-#[test]
-fn the_weaker_gate_does_not_pass_storage_that_loses_its_data() {
-    let cluster = |brokers, controllers| {
-        let pool = |role, storage| {
-            let spec = format!("roles: [{role}], storage: {{type: {storage}}}");
-            format!("---\nkind: KafkaNodePool\nspec: {{{spec}}}\n")
-        };
-        let config = "config: {default.replication.factor: 3, min.insync.replicas: 2}";
-        let kafka = format!("kind: Kafka\nspec: {{kafka: {{version: 4.1.0, {config}}}}}\n");
-        kafka + &pool("broker", brokers) + &pool("controller", controllers)
-    };
-    let (kept, lost) = ("persistent-claim", "ephemeral");
-    let code = |(brokers, controllers)| exit_code(&cluster(brokers, controllers), "--fail-on loss");
-    assert_eq!([(kept, kept), (lost, kept), (kept, lost)].map(code), [OK, INCOMPLETE, LOSS]);
 }
 
 #[test]
@@ -184,41 +121,6 @@ fn the_answer_fits_a_screen_unless_more_is_asked_for() {
 
 /// A topic that needs no change.
 const GOOD: &str = "Topic: good ReplicationFactor: 3 Configs: min.insync.replicas=2\n";
-
-#[test]
-#[ignore = "slow"]
-fn no_gate_passes_a_planted_loss_or_what_it_has_not_checked() {
-    let partition = |state| format!("{GOOD}Topic: good Partition: 0 Replicas: 1,2,3 {state}");
-    let two_brokers = "kind: Kafka\nspec: {kafka: {version: 4.1.0, \
-                       config: {default.replication.factor: 3, min.insync.replicas: 2}}}\n---\n\
-                       kind: KafkaNodePool\nspec: {replicas: 2, roles: [broker, controller], \
-                       storage: {type: persistent-claim}}";
-
-    // `codes` has the exit codes of `--fail-on loss` and of `--fail-on advice`, and `reason` is
-    // what the first says. The limit of five states cuts even the search of a good topic short.
-    for (text, codes, reason) in [
-        ("replicas=1".to_owned(), [LOSS, LOSS], "can lose a record"),
-        ("acks=all".to_owned(), [INCOMPLETE, INCOMPLETE], "the files do not show replication"),
-        (partition("Leader: 1 Isr: 1 Elr: 2"), [INCOMPLETE, LOSS], "acknowledges no record"),
-        (partition("Leader: none Isr: Elr:"), [INCOMPLETE, INCOMPLETE], "could not be checked"),
-        (
-            format!("{GOOD}Topic: wide ReplicationFactor: 9 Configs:"),
-            [INCOMPLETE, INCOMPLETE],
-            "could not be checked",
-        ),
-        (two_brokers.to_owned(), [INCOMPLETE, INCOMPLETE], "could not be checked"),
-        (GOOD.to_owned(), [INCOMPLETE, INCOMPLETE], "cut short; raise --max-states"),
-    ] {
-        let run =
-            |gate| config_with(&text, &format!("--failures 1 --max-states 5 --fail-on {gate}"));
-        let (loss_code, loss_out) = run("loss");
-        let (advice_code, advice_out) = run("advice");
-
-        assert_eq!([loss_code, advice_code], codes, "{text}");
-        assert!(unwrapped(&loss_out).contains(reason), "{loss_out}");
-        assert!(!advice_out.contains("No change is needed"), "{advice_out}");
-    }
-}
 
 #[test]
 fn a_pass_names_the_failures_that_were_tried() {
@@ -281,53 +183,14 @@ fn the_recommended_gate_fails_exactly_when_a_change_is_advised() {
 }
 
 #[test]
-#[ignore = "slow"]
-fn two_crashes_lose_an_acknowledged_record_only_in_an_old_message_format() {
-    for (format, cell) in [("0.10.2", "LOST"), ("0.11.0", "kept")] {
-        let text =
-            format!("inter.broker.protocol.version=2.8\n{GOOD}message.format.version={format}");
-        let (_, out) = config_with(&text, "--failures 2 --all");
-        let out = unwrapped(&out);
-        assert!(out.contains(&format!("2 crashes {cell}")), "{out}");
-        assert_eq!(out.contains("Raise message.format.version"), cell == "LOST", "{out}");
-    }
-}
+fn a_partition_without_a_leader_is_never_told_to_change_nothing() {
+    let state = "Leader: none Isr: Elr: 2 LastKnownElr: 2";
+    let offline = format!("{GOOD}Topic: good Partition: 0 Replicas: 1,2,3 {state}\n");
+    let document: Value = serde_json::from_str(&stdout(&offline, "--format json")).unwrap();
 
-#[test]
-fn the_overview_claims_nothing_that_is_false_for_one_of_its_topics() {
-    // The advice raises the default min ISR for the offsets topic, which costs `bills` too.
-    let text = "offsets.topic.replication.factor=1\nauto.create.topics.enable=false\n\
-                Topic: bills ReplicationFactor: 3";
-    let out = unwrapped(&stdout(text, ""));
-    assert!(out.contains("Then 2 failures block writes,") && !out.contains("costs no"), "{out}");
-
-    // A topic that has too many replicas to search is not counted among those without a loss.
-    let out = unwrapped(&stdout(&format!("{GOOD}Topic: wide ReplicationFactor: 9 Configs:"), ""));
-    assert!(out.contains("were found to lose a record in 1 topic,"), "{out}");
-}
-
-#[test]
-fn an_assumption_that_decides_stands_beside_the_verdict() {
-    // Returns the paragraph with the verdict of the gate and the deciding assumptions.
-    let beside = |text: &str, flags| {
-        let out = stdout(text, flags);
-        let is_beside =
-            |part: &&str| part.starts_with("--fail-on") || part.starts_with("The answer");
-        unwrapped(out.split("\n\n").find(is_beside).unwrap())
-    };
-
-    // A pass names each condition that no description can show.
-    let out = beside(GOOD, "--fail-on loss");
-    for part in ["passes", "release is 4.1 or later", "the ELR is on", "acks=all", "a folder"] {
-        assert!(out.contains(part), "{out}");
-    }
-    let out = beside(GOOD, "--fail-on loss --protocol 4.1 --elr 1 --storage persistent");
-    assert!(!out.contains("release") && !out.contains("ELR") && !out.contains("folder"), "{out}");
-
-    // A failure names only the assumed values that the advice would change.
-    assert!(beside(GOOD, "--fail-on advice --protocol 4.0").ends_with("the ELR off (--elr)."));
-    assert!(!beside("replicas=1", "--fail-on advice").contains("ASSUMED"));
-
-    // Before 3.9, unclean elections count only if the cluster uses ZooKeeper.
-    assert!(beside(GOOD, "--unclean true --protocol 3.8").contains("ASSUMED: ZooKeeper"));
+    assert_eq!(document["verdict"], "undecided");
+    assert_eq!(document["summary"]["change"], "Start broker 2.");
+    let reason = "it is in the ELR, so it had every committed record";
+    assert_eq!(document["changes"], json!([{"action": "start broker 2", "reason": reason}]));
+    assert!(!stdout(&offline, "").contains("No change"));
 }

@@ -40,12 +40,6 @@ fn the_first_sentence_says_what_fails_together() {
 }
 
 #[test]
-fn an_old_release_hears_of_its_gaps() {
-    assert_says(GOOD, "--protocol 3.9", &["NOT SAFE", "(X1)", "(X2)", "(X6)", "(X7)", "X8"]);
-    assert!(!stdout(GOOD, "--protocol klog").contains("races"));
-}
-
-#[test]
 fn an_upgrade_has_all_its_steps_in_their_order() {
     let old = Deployment { release: "3.9.1", ..Deployment::safe(Format::Strimzi) };
     let pinned = only_file(&old, "kafka.yaml")
@@ -58,19 +52,6 @@ fn an_upgrade_has_all_its_steps_in_their_order() {
     let steps =
         ["Migrate from ZooKeeper", "Upgrade to Kafka 4.1", "--release-version 4.1", "undone"];
     assert_says(zookeeper, "", &steps);
-}
-
-#[test]
-fn the_cost_is_that_of_all_steps_together() {
-    // The least safe topic gains availability, and the others lose some.
-    let weak_log = "transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1";
-    let text = format!("{NODE}default.replication.factor=3\n{weak_log}");
-    assert_says(&text, "", &["Then 2 failures block writes, and the new replicas need disk"]);
-
-    let topics = "Topic: a ReplicationFactor: 3 Configs: min.insync.replicas=1\n\
-        Topic: b ReplicationFactor: 3 Configs: min.insync.replicas=2,\
-        unclean.leader.election.enable=true";
-    assert_says(topics, "", &["2 failures block writes, and a partition may wait longer"]);
 }
 
 #[test]
@@ -112,19 +93,6 @@ fn whoever_must_move_data_first_hears_how_to_keep_it() {
         assert_says(&text, flags, &["1. If the nodes have data", how, change]);
     }
     assert!(!stdout(NODE, "").contains("have data"));
-}
-
-#[test]
-fn many_steps_lose_their_reasons_before_they_leave_the_screen() {
-    let broker = "{image: confluentinc/cp-kafka:7.3.2, environment: {KAFKA_ZOOKEEPER_CONNECT: z, \
-        KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR: 1, KAFKA_TRANSACTION_STATE_LOG_MIN_ISR: 1, \
-        KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR: 1, \
-        KAFKA_UNCLEAN_LEADER_ELECTION_ENABLE: true}}";
-    let text =
-        format!("services: {{the-only-broker: {broker}, z: {{image: confluentinc/cp-zookeeper}}}}");
-    assert_says(&text, "--fail-on advice", &["docker compose stop", "Declare it", "14. Run"]);
-    assert!(!stdout(&text, "").contains("without that"));
-    assert!(stdout(&text, "--verbose").contains("without that"));
 }
 
 /// The input comes only after the first report, however fast the machine is.

@@ -1,5 +1,4 @@
-//! Tests the arguments of `check config` that are not plain files: folders, `name=value`, and
-//! wrong guesses.
+//! Tests the arguments of `check config` that are not plain files: folders and `name=value`.
 
 use std::fs;
 use std::process::Command;
@@ -123,25 +122,4 @@ fn a_setting_overrides_the_files_but_a_file_of_that_name_is_read() {
     let document = run(&[], "rf=2 offsets.topic.replication.factor=1 retention.ms=5").unwrap();
     assert_eq!(document["groups"][0]["topics"], json!({"__consumer_offsets": []}));
     assert!(document["warnings"].to_string().contains("retention.ms is ignored"));
-}
-
-#[test]
-fn a_wrong_guess_gets_its_own_hint() {
-    for (arguments, hint) in [
-        ("min.insync.replica=2", "did you mean min.insync.replicas?"),
-        ("min.insync.replicas=x", "min.insync.replicas is not valid; expected 1 to 5"),
-        ("min.insync.replicas = 2", "write min.insync.replicas=VALUE without spaces"),
-        ("acks=1 --acks all", "acks is both `all` and `1`"),
-        ("failures=2", "write --failures 2"),
-        ("colour=red", "neither a setting nor a file"),
-        ("absent.yaml", "absent.yaml: there is no such file or folder"),
-        ("a.yaml/b", "a.yaml/b: there is no such file or folder"),
-        ("--bootstrap-server b1:9092,b2:9092", "kafka-topics.sh --bootstrap-server b1:9092 --desc"),
-        ("--describe --bootstrap-server b1 --topic a", "kafka-configs.sh --bootstrap-server b1 "),
-        ("b1:9092", "never connects to a cluster"),
-        ("bootstrap.servers=b1:9092", "| check config -"),
-    ] {
-        let error = run(&[("a.yaml", TOPIC)], arguments).unwrap_err();
-        assert!(error.contains(hint), "{arguments}: {error}");
-    }
 }

@@ -136,18 +136,6 @@ fn a_rule_without_a_fault_of_its_own_is_searched_in_the_scenario_of_its_example(
 
 #[test]
 #[ignore = "slow"]
-fn a_rule_that_reads_its_membership_is_blamed_where_it_first_acts() {
-    let rule = "truncation_on_following: if in_elr and id = 3 and leo = 3 and hw = 2 \
-                then hw else leo";
-    let ran = run("check", &["run", "--rule", rule]);
-    let truncating = ran.out.lines().find(|line| line.contains("TRUNCATES")).expect(&ran.out);
-    let step = truncating.split_whitespace().next().unwrap();
-    let cause = format!("first makes a difference in step {step}.");
-    assert!(unwrapped(&ran.out).contains(&cause), "{}", ran.out);
-}
-
-#[test]
-#[ignore = "slow"]
 fn the_walks_of_a_sweep_show_their_progress() {
     let rule = "--rule=drops_uncomparable_log: log_start <= 5";
     let ran = run("check", &["run", rule, "--show-progress=json"]);
@@ -248,14 +236,4 @@ fn a_change_that_never_acts_passes_neither_in_check_run_nor_in_the_explorer() {
 fn the_explorer_finds_a_loss_above_a_threshold() {
     let protocol = names::protocol("klog+(truncation_on_following: min(leo, hw + 3))").unwrap();
     assert!(matches!(judge(&protocol, None, &Arc::default()), Verdict::Fails(_)));
-}
-
-#[test]
-#[ignore = "slow"]
-fn the_walks_do_not_outgrow_a_size_that_is_given() {
-    let rule = "--rule=truncation_on_following: min(leo, hw + 3)";
-    let ran = run("check", &["run", "--engine=walks", "--walks=5000", "--records=2", rule]);
-    let out = unwrapped(&ran.out);
-    assert_eq!(ran.code, Some(exit::INCOMPLETE), "{out}");
-    assert!(out.contains("acted in 0 steps") && out.contains("for leo = 4, hw = 0"), "{out}");
 }

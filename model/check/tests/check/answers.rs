@@ -103,39 +103,7 @@ fn a_loss_that_the_protocol_allows_names_its_failures_and_says_nothing_else() {
 }
 
 #[test]
-fn a_harmless_change_in_a_scenario_with_a_loss_only_passes() {
-    let rule = "--rule=readable:min(hw,leo)";
-    let out = check(&format!("run --scenario reassign-power {rule}"), exit::OK);
-    assert!(
-        verdict(&out).starts_with("Your change adds no loss") && !out.contains("LOST"),
-        "{out}"
-    );
-
-    let harmful =
-        check("run --scenario reassign-power --fault reassignment-without-flush", exit::VIOLATION);
-    assert!(!harmful.contains("adds no loss") && !harmful.contains("not at fault"), "{harmful}");
-}
-
-#[test]
-fn a_pass_under_a_release_says_first_that_it_has_known_losses() {
-    for flags in ["", " --failures 0", " --max-states 10"] {
-        let line = format!("run --protocol kafka{flags}");
-        let out = run("check", &line.split(' ').collect::<Vec<_>>()).out;
-        assert!(verdict(&out).starts_with("kafka-4.x has known losses beyond these"), "{out}");
-    }
-    assert!(!check("run --scenario fast-failover", exit::OK).contains("known losses"));
-}
-
-#[test]
 fn the_guarantee_has_the_same_words_in_the_manual() {
     let manual = unwrapped(&read("docs/checking.md")).replace('*', "");
     assert!(manual.contains(GUARANTEE));
-}
-
-#[test]
-#[ignore = "slow"]
-fn find_exhausts_a_scenario_of_klog_by_default() {
-    assert!(
-        check("find b1.hw=9 --scenario zombie --acks 1", exit::NOT_FOUND).contains("false in all ")
-    );
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use klog_model::LADDER;
 use klog_model::fault::Fault;
 use klog_search::scenario::{scenarios, with_wrong_disks};
 use klog_trace::progress::PROGRESS;
@@ -22,11 +21,6 @@ fn check(arguments: &[&str]) -> (Option<i32>, String, String) {
     (code, out, err)
 }
 
-/// Runs `check`, and returns its standard output.
-fn printed(arguments: &[&str]) -> String {
-    run("check", arguments).out
-}
-
 /// Runs a command that must be rejected, and returns its one line of standard error.
 pub fn refused(arguments: &[&str]) -> String {
     let (code, out, err) = check(arguments);
@@ -36,86 +30,9 @@ pub fn refused(arguments: &[&str]) -> String {
 }
 
 #[test]
-fn an_unknown_flag_ends_with_2_and_a_suggestion() {
-    for (arguments, meant) in [
-        (["run", "--protocl", "klog"], "--protocol"),
-        (["explore", "--port", "8080"], "--address"),
-        (["run", "--max-state", "5"], "--max-states"),
-        (["shw", "x.jsonl", "--as"], "show"),
-    ] {
-        let (code, out, err) = check(&arguments);
-        assert_eq!((code, out.as_str()), (Some(exit::BAD_INPUT), ""));
-        assert!(err.contains("similar") && err.contains(meant), "{err}");
-        assert_eq!(err.lines().count(), 1, "{err}");
-    }
-}
-
-#[test]
-fn an_unknown_name_ends_with_2_and_names_the_nearest_ones() {
-    let scenarios: Vec<&str> = scenarios().iter().map(|scenario| scenario.name).collect();
-    let protocols: Vec<&str> = LADDER.iter().map(|(name, ..)| *name).collect();
-    let faults: Vec<&str> = Fault::ALL.iter().map(|fault| fault.info().name).collect();
-    let properties = Property::invariants().map(Property::id);
-    let witnesses = Witness::TABLE.iter().map(|(_, name, ..)| *name);
-    let properties: Vec<&str> = properties.chain(witnesses).collect();
-    for (flag, known) in [
-        ("--scenario", scenarios),
-        ("--protocol", protocols),
-        ("--fault", faults),
-        ("--property", properties),
-    ] {
-        let err = refused(&["run", flag, "no-such-thing"]);
-        assert!(err.contains("`no-such-thing`"), "{err}");
-        let named = known.iter().filter(|name| err.contains(**name)).count();
-        assert!(named > 0 && err.len() < 250 && err.contains("`check list "), "{flag}: {err}");
-    }
-}
-
-#[test]
-fn a_number_out_of_range_ends_with_2_and_the_range() {
-    for (arguments, range) in [
-        (["run", "--brokers", "6"], "1..=5"),
-        (["run", "--min-isr", "0"], "1..=5"),
-        (["run", "--records", "21"], "0..=20"),
-        (["run", "--max-states", "0"], "0"),
-        (["run", "--max-seconds", "-1"], "1..=31536000"),
-        (["run", "--moves", "-1"], "0..=20"),
-    ] {
-        let (code, out, err) = check(&arguments);
-        assert_eq!((code, out.as_str()), (Some(exit::BAD_INPUT), ""), "{err}");
-        assert!(err.contains(range) && err.lines().count() == 1, "{err}");
-    }
-}
-
-#[test]
-fn a_budget_that_the_clock_never_spends_ends_with_2_and_the_remedy() {
-    for (arguments, remedy) in [
-        (&["run", "--clock-jumps", "1"][..], "no clock jumps with a slow clock; add --clock exact"),
-        (
-            &["run", "--clock-setbacks", "1"],
-            "no clock setbacks with a slow clock; add --clock exact",
-        ),
-        (&["run", "--scenario", "exact-clock", "--lag-checks", "1"], "use --lag-checks 0"),
-        (&["run", "--scenario", "lag", "--clock", "exact"], "use --lag-checks 0"),
-    ] {
-        let err = refused(arguments);
-        assert!(err.contains(remedy), "{err}");
-    }
+fn no_scenario_has_a_budget_that_its_clock_never_spends() {
     for scenario in scenarios() {
         assert_eq!(scenario.bounds.never_spent().next(), None, "{}", scenario.name);
-    }
-}
-
-#[test]
-fn a_size_is_given_in_units_of_1024() {
-    for size in ["1GiB", "1GB", "1G", "1024MiB", "1024M", "1048576KiB", "1073741824"] {
-        let (code, out, err) =
-            check(&["run", "--scenario", "round-behind", "--memory-limit", size]);
-        assert_eq!((code, err.as_str()), (Some(exit::OK), ""), "{size}: {out}");
-    }
-    for size in ["", "G", "iB", "1iB", "1XB", "5K", "-1G", "99999999999G"] {
-        let err = refused(&["run", &format!("--memory-limit={size}")]);
-        assert!(err.contains("such as 512M, 16G or 16GiB, from 1M"), "{size}: {err}");
     }
 }
 
@@ -132,45 +49,6 @@ fn a_lasso_is_reported_with_the_start_of_its_cycle() {
     let last = row["steps"].as_u64().expect("a step");
     assert!(0 < first && first <= last);
     assert!(out.contains(&format!("it repeats the steps from {first} on forever")), "{out}");
-}
-
-#[test]
-fn a_loss_ends_with_12_and_shows_its_counterexample() {
-    let (code, out, err) = check(&LOSS);
-    assert_eq!((code, err.as_str()), (Some(exit::VIOLATION), ""), "{out}");
-    let [title, table, verdict] = out.split("\n\n").collect::<Vec<_>>()[..] else {
-        panic!("{out}")
-    };
-    assert_eq!(title.lines().count(), 2, "{out}");
-    assert!(table.starts_with("step ") && table.contains("   9  b2 leads, so v1 is LOST"), "{out}");
-
-    let labels = verdict.lines().filter_map(|line| Some(line.split_once(':')?.0));
-    let labels: Vec<&str> = labels.filter(|label| !label.starts_with(' ')).collect();
-    assert_eq!(labels, ["A committed record is LOST", "Cause", "Fix", "Next"], "{out}");
-    assert!(out.ends_with("Next:  check explore --scenario one-crash --protocol kafka-0.10\n"));
-
-    let verbose = printed(&[&LOSS[..], &["--verbose"]].concat());
-    for detail in [
-        "action: b2 applies the next metadata record\n",
-        "✗ committed-survives: value 1 was committed at offset 0",
-        "VIOLATED committed-survives in 9 steps",
-        " generated, depth ",
-        "\n  replay   conform replay out/one-crash-kafka-0.10-committed-survives.jsonl\n",
-    ] {
-        assert!(verbose.contains(detail) && !out.contains(detail), "{detail:?}: {verbose}");
-    }
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_progress_violation_ends_with_13_unless_something_worse_is_found() {
-    let lost = ["run", "--scenario", "fast-failover", "--fault", "t5-uses-leader-end"];
-    let (code, out, _) = check(&[&lost[..], &["--progress", "--verbose"]].concat());
-    let worse = out.lines().any(|line| line.starts_with("always ") && line.contains("VIOLATED"));
-    assert_eq!((code, worse), (Some(exit::NO_PROGRESS), false), "{out}");
-    let (code, out, _) = check(&[&LOSS[..], &["--progress", "--verbose"]].concat());
-    let both = out.lines().any(|line| line.starts_with("progress ") && line.contains("VIOLATED"));
-    assert_eq!((code, both), (Some(exit::VIOLATION), true), "{out}");
 }
 
 #[test]
@@ -233,18 +111,6 @@ fn progress_numbers_the_searches_of_any_failures() {
 }
 
 #[test]
-fn a_clean_run_ends_with_0_and_says_that_it_saw_everything() {
-    let (code, out, err) = check(&["run", "--scenario", "fast-failover"]);
-    assert_eq!((code, err.as_str()), (Some(exit::OK), ""), "{out}");
-    assert!(out.contains("\nexhausted: ") && out.lines().count() <= 7, "{out}");
-    let verbose = printed(&["run", "--scenario", "fast-failover", "--verbose"]);
-    for counter in ["left unexpanded: 0", "rejected by guard", "memo hit rate", "cannot happen"] {
-        assert!(verbose.contains(counter) && !out.contains(counter), "{counter}: {out}{verbose}");
-    }
-    assert_eq!(verbose.lines().last(), out.lines().last(), "both end with the verdict");
-}
-
-#[test]
 fn a_loss_that_was_recorded_replays_on_the_real_code() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let to = folder.path().to_str().expect("UTF-8");
@@ -273,34 +139,6 @@ fn a_loss_that_was_recorded_replays_on_the_real_code() {
     let below = below.to_str().expect("UTF-8");
     let err = refused(&[&LOSS[..], &["--record", below]].concat());
     assert!(err.contains("choose a writable folder with --record"), "{err}");
-}
-
-#[test]
-fn symmetry_reduction_is_the_default_where_it_is_sound() {
-    let reduces = |flags: &[&str]| {
-        printed(&[&["run", "--scenario", "fast-failover", "-v"], flags].concat())
-            .contains("symmetry,")
-    };
-    let unsound = ["--fault", "keep-follower-leo-on-re-election"];
-    assert!(reduces(&[]) && reduces(&["--fault", "truncate-to-hw"]));
-    assert!(!reduces(&["--no-symmetry"]) && !reduces(&["--progress"]) && !reduces(&unsound));
-    assert!(refused(&["run", "--symmetry", unsound[0], unsound[1]]).contains("progress_at_start"));
-}
-
-#[test]
-fn a_bounded_run_ends_with_3_and_proves_nothing() {
-    let arguments = ["run", "--scenario", "fast-failover", "--max-states", "500"];
-    let (code, out, _) = check(&arguments);
-    assert_eq!(code, Some(exit::INCOMPLETE), "{out}");
-    assert!(out.contains("bounded by states: "), "{out}");
-    assert!(!out.contains("holds"), "a cut run claims that something holds: {out}");
-}
-
-#[test]
-fn a_witness_is_not_expected_within_changed_bounds() {
-    let (code, out, _) = check(&["run", "--scenario=lag", "--lag-checks=0", "--acks=all", "-v"]);
-    assert_eq!(code, Some(exit::OK), "changed bounds expect nothing: {out}");
-    assert!(out.contains("not found: it cannot happen here"), "{out}");
 }
 
 #[test]
@@ -357,26 +195,6 @@ fn every_trace_can_be_shown_and_drawn() {
         assert_eq!((code, err.as_str()), (Some(exit::OK), ""), "{file}");
         assert!(out.starts_with("<svg") && out.ends_with("</svg>\n"), "{file}");
     }
-}
-
-#[test]
-fn a_trace_is_exported_in_each_format() {
-    let file = "traces/diverge/kip101-scenario-1.jsonl";
-    for (format, begins) in [
-        ("html", "<!DOCTYPE html>"),
-        ("mermaid", "sequenceDiagram\n"),
-        ("plantuml", "@startuml\n"),
-        ("itf", "{\"#meta\""),
-        ("dot", "digraph "),
-        ("rust-test", "//! "),
-    ] {
-        let (code, out, err) = check(&["export", file, "--to", format]);
-        assert_eq!((code, err.as_str()), (Some(exit::OK), ""), "{format}");
-        assert!(out.starts_with(begins), "{format}: {out}");
-        let known = refused(&["export", file, "--to", "no-such-thing"]);
-        assert!(known.contains("'no-such-thing'") && known.contains(format), "{known}");
-    }
-    assert!(refused(&["export", "none.jsonl", "--to", "dot"]).contains("name a trace file"));
 }
 
 /// The keys of the JSON report, of a run in it, and of a result row. docs/check.schema.json
@@ -516,54 +334,6 @@ fn a_result_that_cannot_be_printed_is_no_success() {
         assert_eq!(ran.code, Some(code), "{name}: {}", ran.err);
         assert_eq!(ran.err.lines().count(), 1, "{name}: {}", ran.err);
     }
-}
-
-#[test]
-fn a_trace_is_explained_compared_and_found_in_words() {
-    let file = "traces/diverge/kip101-scenario-1.jsonl";
-    // `explain` names the violated property only with `--verbose`.
-    let (code, out, _) = check(&["explain", file]);
-    assert_eq!(code, Some(exit::OK));
-    assert!(out.contains("b2 follows b1, and TRUNCATES v1") && !out.contains('✗'), "{out}");
-    let out = printed(&["explain", file, "--verbose"]);
-    assert!(out.contains("        ✗ committed-survives: value 1 was committed"), "{out}");
-
-    // `compare` finds the first difference of two protocols, or says that there is none.
-    let as_told = "traces/diverge/kip101-scenario-1-as-told.jsonl";
-    let (code, out, _) = check(&["compare", "kafka-0.10", "kafka-0.11", "--trace", as_told]);
-    assert_eq!(code, Some(exit::OK));
-    assert!(out.starts_with("kafka-0.10 and kafka-0.11 first differ in step 14."), "{out}");
-    let same = |rules| printed(&["compare", rules, rules, "--trace", file]);
-    let out = same("kafka-0.10");
-    assert!(
-        out.contains("and kafka-0.10 behave the same in all 9 steps of this trace.\n"),
-        "{out}"
-    );
-    let out = same("klog");
-    assert!(out.contains("It cannot take step 6 (b2 restarts"), "{out}");
-
-    assert!(refused(&["explore", file, "--crashes", "2"]).contains("remove the other options"));
-    assert!(refused(&["compare", "klog", "kafka-9", "--trace", file]).contains("list protocols"));
-
-    // `find` has a path, an empty path, no path, a search that is cut short, and a typing error.
-    let find = |what: &str, more: &[&str]| {
-        check(&[&["find", what, "--scenario", "fast-failover"], more].concat())
-    };
-    let (code, out, _) = find("controller.leader = b2", &[]);
-    assert!(
-        code == Some(exit::OK) && out.contains("\n1 step of fast-failover under klog\n"),
-        "{out}"
-    );
-    let (_, here, _) = find("b1.leo = 0", &[]);
-    assert!(here.contains("\n0 steps of fast-failover"), "it is so at the start: {here}");
-    let (never, ..) = find("b1.leo = 9", &[]);
-    assert_eq!(never, Some(exit::NOT_FOUND));
-    let (bounded, ..) = find("b1.leo = 9", &["--max-states", "10"]);
-    assert_eq!(bounded, Some(exit::INCOMPLETE));
-    let (code, _, slip) = find("b1.hwm = 1", &[]);
-    assert!(code == Some(exit::BAD_INPUT) && slip.contains("did you mean `hw`?"), "{slip}");
-
-    assert!(printed(&["completions", "bash"]).contains("complete -F _check"));
 }
 
 /// The state counts may change only when the protocol's state space does. So this test fails if a

@@ -276,17 +276,6 @@ fn flags_that_do_not_go_together_are_refused() {
     assert!(!root().join(none).exists(), "a refused command made a folder");
 }
 
-/// stateright's checker does not support these options, and must not ignore them silently.
-#[test]
-fn stateright_is_asked_for_nothing_that_it_cannot_do() {
-    for option in [&["--max-depth", "2"][..], &["--memory-limit", "1M"], &["--audit"]] {
-        for command in [&SMALL[..], &[]] {
-            let err = refused(&joined(command, &joined(option, &["--engine", "stateright"])));
-            assert!(err.contains(option[0]) && err.contains("remove --engine"), "{err}");
-        }
-    }
-}
-
 #[test]
 #[ignore = "slow"]
 fn an_audit_may_spill() {

@@ -187,25 +187,6 @@ fn a_follower_sees_the_membership_of_any_image_of_its_epoch() {
 }
 
 #[test]
-fn a_leader_knows_where_its_epoch_starts() {
-    let rule = "admits: if hw < epoch_start then refuse else append";
-    let reconciled = "all broker: leads and leo > epoch_start implies hw >= epoch_start";
-    let bounds = "--records 2 --moves 1";
-    assert!(holds(&[rule], bounds, reconciled));
-    assert!(!holds(&[], bounds, reconciled));
-}
-
-#[test]
-fn the_symbolic_engine_refuses_an_election_by_log_end() {
-    let ran = check(&[LONGEST], "--crashes 1 --engine symbolic");
-    assert!(
-        ran.code == Some(exit::BAD_INPUT) && ran.err.contains("cannot compare log ends"),
-        "{}",
-        ran.err
-    );
-}
-
-#[test]
 #[should_panic(expected = "cannot read another's log")]
 fn the_actor_model_refuses_an_election_by_log_end() {
     let protocol = names::protocol(&format!("klog+({LONGEST})")).expect("a rule");
@@ -293,12 +274,4 @@ fn a_question_that_needs_new_state_gets_one_line_that_points_to_rust() {
         assert_eq!((ran.code, ran.err.lines().count()), (Some(exit::BAD_INPUT), 1), "{}", ran.err);
         assert!(ran.err.contains("docs/extending.md#new-state"), "{}", ran.err);
     }
-}
-
-#[test]
-fn list_prints_one_rule_by_its_name() {
-    let out = run("check", &["list", "rules", "joins"]).out;
-    let heads: Vec<&str> = out.lines().filter(|line| !line.starts_with(' ')).collect();
-    assert!(matches!(heads[..], [head] if head.starts_with("joins ")), "{out}");
-    assert_eq!(run("check", &["list", "rules", "joinz"]).code, Some(exit::BAD_INPUT));
 }

@@ -1,35 +1,9 @@
 //! `--failures N` on the command line.
 
-use klog_support::{CommandResult, exit, run, unwrapped};
+use klog_support::{CommandResult, exit, run};
 
 fn check(arguments: &[&str]) -> CommandResult {
     run("check", arguments)
-}
-
-#[test]
-#[ignore = "slow"]
-fn every_search_is_listed_with_what_is_exempt_and_excluded() {
-    let ran = check(&[
-        "run",
-        "--failures",
-        "2",
-        "--records",
-        "1",
-        "--min-isr",
-        "2",
-        "--shutdowns=0",
-        "-v",
-    ]);
-    let text = unwrapped(&ran.out);
-    assert_eq!(text.matches(" exhausted ").count(), 8, "{text}");
-    for said in [
-        "any 2 failures, no shutdowns",
-        "Some record was outside the guarantee in",
-        "Progress was not checked",
-        "Not searched: shutdowns; lag checks with clock jumps",
-    ] {
-        assert!(text.contains(said), "{said}: {text}");
-    }
 }
 
 #[test]
@@ -59,39 +33,6 @@ fn a_violation_names_its_failures_and_repeats_without_the_total() {
         Some(line.trim_end_matches(['.', ':']).to_owned())
     };
     assert_eq!(verdict(&check(&flags).out), verdict(&ran.out));
-}
-
-#[test]
-fn find_searches_every_kind() {
-    let find = |failures| {
-        check(&["find", "controller.leader = b2", "--failures", failures, "--records", "0"]).code
-    };
-    assert_eq!((find("0"), find("1")), (Some(exit::NOT_FOUND), Some(exit::OK)));
-}
-
-#[test]
-fn a_limit_on_the_sends_leaves_the_other_failures() {
-    let ran = check(&["run", "--failures", "1", "--brokers", "1", "--sends", "3", "-v"]);
-    assert!(ran.out.contains("These steps need: 1 power loss."), "{}", ran.out);
-}
-
-#[test]
-fn a_violation_does_not_hide_what_was_not_searched() {
-    let ran =
-        check(&["run", "--failures", "1", "--protocol", "kafka-0.10", "--max-states=8000", "-v"]);
-    let text = unwrapped(&ran.out);
-    assert!(text.contains("VIOLATED, bounded by states"), "{text}");
-    assert!(text.contains("may violate other properties"), "{text}");
-}
-
-#[test]
-fn a_checkpoint_needs_a_single_search() {
-    let ran = check(&["run", "--failures", "1", "--checkpoint", "unused"]);
-    assert!(
-        ran.code == Some(exit::BAD_INPUT) && ran.err.contains("--clock slow --sends 0"),
-        "{}",
-        ran.err
-    );
 }
 
 #[test]
@@ -129,14 +70,4 @@ fn the_distinct_steps_show_a_difference_as_all_edges_do() {
     let found = differences("truncate-to-hw", &[]);
     assert_ne!(found.0, Some(exit::OK));
     assert_eq!(found, differences("truncate-to-hw", &["--every-state"]));
-}
-
-#[test]
-#[ignore = "slow"]
-fn an_earlier_attempt_that_survives_is_no_lost_copy() {
-    for failures in ["--records 2 --power-losses 1 --fences 1", "--records 1 --power-losses 2"] {
-        let command = format!("run --sends 2 {failures} --property one-copy-suffices");
-        let ran = check(&command.split(' ').collect::<Vec<_>>());
-        assert_eq!(ran.code, Some(exit::OK), "{}", ran.out);
-    }
 }

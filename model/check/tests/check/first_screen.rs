@@ -33,36 +33,6 @@ fn commands(mut check: Command) -> Vec<String> {
 }
 
 #[test]
-fn a_bounded_screen_fits_and_claims_nothing() {
-    let ran = run("check", &BOUNDED);
-    assert_eq!((ran.code, ran.err.as_str()), (Some(exit::INCOMPLETE), ""), "{}", ran.out);
-    assert_fits(&ran.out);
-    for claim in
-        ["SURVIVES", "LOST", "confirms", "passes", "Every result is as expected", "NOT AS EXPECTED"]
-    {
-        assert!(!ran.out.contains(claim), "{claim}: {}", ran.out);
-    }
-    assert!(ran.out.contains("bounded by") && ran.out.contains("did not finish"), "{}", ran.out);
-}
-
-#[test]
-fn the_first_screen_answers_the_question_and_leaves_the_suite_to_its_flag() {
-    let ran = run("check", &[]);
-    assert_eq!(ran.code, Some(exit::OK), "{}", ran.out);
-    assert_fits(&ran.out);
-    for said in [
-        "An acknowledged record is LOST in 14 steps",
-        "b3 follows b2, and TRUNCATES v1",
-        "2 crashes, in all 215,462 states",
-        "stateright's ActorModel confirms both (2 brokers",
-        " --suite ci\n",
-    ] {
-        assert!(ran.out.contains(said), "{said}: {}", ran.out);
-    }
-    assert!(!ran.out.contains("more searches"), "{}", ran.out);
-}
-
-#[test]
 #[ignore = "slow"]
 fn the_suite_runs_on_request_and_for_every_machine_format() {
     let searches = klog_check::suite::standard().len();

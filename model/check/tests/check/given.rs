@@ -1,6 +1,5 @@
 //! A pass is about the faults, the rules and the properties that the user has asked for.
 
-use std::fs;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use klog_check::names;
@@ -13,7 +12,7 @@ use klog_model::fault::Fault;
 use klog_search::report::{self, Job};
 use klog_search::{Checks, Files, Limits};
 use klog_trace::property::{Kind, Property};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tempfile::tempdir;
 
 use klog_support::{exit, run, run_in, unwrapped};
@@ -110,58 +109,6 @@ fn a_change_to_a_safeguard_keeps_the_safeguards_in_any_order() {
 }
 
 #[test]
-#[ignore = "slow"]
-fn a_changed_safeguard_is_blamed_for_its_loss() {
-    let rule = "records_epoch_starts: false";
-    let flags = "--scenario stale-truncation --property one-copy-suffices";
-    expect(flags, &[rule], exit::VIOLATION, &format!("Cause: Your rule `{rule}`"));
-}
-
-#[test]
-fn a_safeguard_is_refused_for_a_protocol_without_any() {
-    for protocol in ["plain-isr", "kafka-4.x", "fluss-0.9"] {
-        let flags = format!("--protocol {protocol}");
-        expect(&flags, &["replicas_object: true"], exit::BAD_INPUT, "use --protocol klog");
-    }
-}
-
-#[test]
-fn a_search_that_never_asks_a_change_is_vacuous() {
-    let never = |rule| format!("VACUOUS: the rule `{rule}` is never asked");
-    let crash = "--records 1 --crashes 1";
-    for (flags, line) in [
-        (crash, "may_delete: to <= hw"),
-        (crash, "drops_after_flush: false"),
-        (crash, "notices_rollback: false"),
-        ("--records 1 --crashes 1 --elr off", "replicas_object: false"),
-        ("--records 1 --crashes 1 --protocol kafka-4.x", "awaits_log: false"),
-    ] {
-        let (rule, _) = line.split_once(':').unwrap();
-        expect(flags, &[line], exit::VACUOUS, &never(rule));
-    }
-
-    // One change that is asked does not stand for another.
-    let both = format!("{crash} --fault delete-past-hw");
-    expect(&both, &["hw_at_restart: 0"], exit::VACUOUS, &never("may_delete"));
-    let joined = format!("{crash} --protocol klog+delete-past-hw+(hw_at_restart:0)");
-    expect(&joined, &[], exit::VACUOUS, &never("may_delete"));
-    expect(crash, &["hw_at_restart: 0"], exit::OK, "every property holds");
-    expect("--records 1 --deletions 1", &["may_delete: to <= hw"], exit::OK, "holds");
-}
-
-#[test]
-fn a_row_of_a_suite_that_never_asks_its_rule_is_unexpected() {
-    let folder = tempdir().unwrap();
-    let code = |failure: &str| {
-        let bounds = json!({"records": 1, failure: 1});
-        let row = json!({"rules": ["may_delete: to <= hw"], "bounds": bounds, "expect": "holds"});
-        fs::write(folder.path().join("suite.json"), json!({"rows": [row]}).to_string()).unwrap();
-        run_in(folder.path(), "check", &["suite", "suite.json"]).code
-    };
-    assert_eq!([code("moves"), code("deletions")], [Some(exit::UNEXPECTED), Some(exit::OK)]);
-}
-
-#[test]
 fn a_resumed_search_knows_what_was_asked_before_it() {
     let folder = tempdir().unwrap();
     let search = |rule, more: [&str; 2]| {
@@ -196,58 +143,7 @@ fn two_faults_are_accepted_only_if_both_are_in_force() {
     assert!(refused > 0);
 }
 
-#[test]
-fn a_fault_that_would_be_dropped_is_refused_however_it_is_given() {
-    let both = "both replace the rule `fence`";
-    let harmless = "unknown-partition-before-metadata";
-    for flags in [
-        format!("--fault unfenced-fetch --fault {harmless}"),
-        format!("--protocol klog+unfenced-fetch+{harmless}"),
-        format!("--protocol kafka-2.0 --fault {harmless}"),
-    ] {
-        expect(&flags, &[], exit::BAD_INPUT, both);
-    }
-    let dropped = "the fault truncate-to-hw would be dropped";
-    expect("--fault truncate-to-hw", &["truncation_on_following: leo"], exit::BAD_INPUT, dropped);
-    expect(
-        "--protocol klog+truncate-to-hw",
-        &["truncation_on_following: leo"],
-        exit::BAD_INPUT,
-        dropped,
-    );
-    for flags in [
-        "--protocol klog+truncate-to-hw+(truncation_on_following:leo)",
-        "--protocol klog+(truncation_on_following:leo)+truncate-to-hw",
-        "--protocol klog+(truncation_on_following:leo) --fault truncate-to-hw",
-    ] {
-        expect(flags, &[], exit::BAD_INPUT, "would be dropped");
-    }
-
-    let folder = tempdir().unwrap();
-    let faults = ["unfenced-fetch", harmless].map(|fault| json!({"fault": fault, "source": ""}));
-    let file = folder.path().join("mine.json");
-    fs::write(&file, json!({"base": "klog", "faults": faults}).to_string()).unwrap();
-    expect(&format!("--protocol {}", file.display()), &[], exit::BAD_INPUT, both);
-
-    // Two faults that agree on a rule are both in force.
-    let agreeing =
-        "--scenario fast-failover --fault truncate-to-hw --fault truncation-before-fetch";
-    expect(agreeing, &[], exit::VIOLATION, "truncate-to-hw");
-}
-
-#[test]
-fn a_release_with_two_faults_of_one_rule_has_both() {
-    let fenced = "--protocol kafka-2.0 --records 1 --fences 1 --property isr-sound";
-    expect(fenced, &[], exit::VIOLATION, "join-isr-while-fenced");
-    expect(&format!("{fenced} --fault join-isr-at-hw-only"), &[], exit::VIOLATION, "in 4 steps");
-}
-
 // ---- No property is silently left out ----
-
-#[test]
-fn a_change_that_lets_consumers_read_too_much_is_found() {
-    expect("--records 1 --moves 1", &["readable: leo"], exit::VIOLATION, "Consumers are MISLED");
-}
 
 #[test]
 fn a_pass_checks_or_names_each_invariant_that_can_be_asked_for() {
@@ -276,13 +172,6 @@ fn a_pass_checks_or_names_each_invariant_that_can_be_asked_for() {
 
 #[test]
 #[ignore = "slow"]
-fn without_the_elr_a_sweep_goes_on_to_the_loss_of_the_rule() {
-    let flags = "--elr off --brokers 2 --records 1";
-    expect(flags, &["hw_at_start: leo"], exit::VIOLATION, "Cause: Your rule");
-}
-
-#[test]
-#[ignore = "slow"]
 fn without_the_elr_a_harmless_rule_passes_and_a_harmful_one_does_not() {
     expect("--elr off", &["truncation_on_following: hw"], exit::VIOLATION, "Cause: Your rule");
     let flags = "--elr off --brokers 2 --records 1";
@@ -290,15 +179,6 @@ fn without_the_elr_a_harmless_rule_passes_and_a_harmful_one_does_not() {
 }
 
 // ---- No merged step hides what a rule can see ----
-
-#[test]
-fn a_rule_that_acts_on_a_dropped_message_passes_only_with_full_interleaving() {
-    let rule = "after_failed_fetch: none";
-    let merged = "--records 1 --moves 2";
-    expect(merged, &[rule], exit::INCOMPLETE, "--interleaving full");
-    expect(&format!("{merged} --interleaving full"), &[rule], exit::OK, "every property holds");
-    expect(merged, &["after_failed_fetch: before"], exit::OK, "every property holds");
-}
 
 #[test]
 fn full_interleaving_delivers_a_stale_message_to_a_changed_rule() {

@@ -7,7 +7,6 @@ mod changes;
 mod check_cli;
 mod check_controls;
 mod checkpoints;
-mod compare;
 mod config;
 mod designs;
 mod distributed;

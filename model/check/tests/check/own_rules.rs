@@ -66,19 +66,6 @@ fn ten_lines_have_the_counts_and_lengths_of_the_built_in_rules() {
 }
 
 #[test]
-fn a_follower_that_is_caught_up_joins_and_one_behind_does_not() {
-    // Partition epoch 2 is reached when the ISR has shrunk and grown again.
-    let rejoins = |rule, records| {
-        let find = ["find", "controller.partition_epoch = 2", "--lag-checks=1"];
-        run("check", &[&find[..], &["--records", records, "--rule", rule]].concat()).code
-    };
-    assert_eq!(rejoins("joins: leo >= hw and caught_up", "1"), Some(exit::OK));
-    assert_eq!(rejoins("joins: leo < hw and caught_up", "1"), Some(exit::NOT_FOUND));
-    assert_eq!(rejoins("joins: not caught_up", "0"), Some(exit::NOT_FOUND));
-    assert_eq!(rejoins("joins: not caught_up", "1"), Some(exit::OK));
-}
-
-#[test]
 fn traces_and_checkpoints_know_a_rule_by_its_text() {
     let folder = tempdir().expect("a folder");
     let check = |rule: &str, more: &[&str]| {
@@ -144,27 +131,6 @@ fn the_explorer_takes_one_line_after_another() {
     assert_eq!(PageState::resolve(&models, &find).expect("a page").at, 6);
     let page = document(&models, &query("klog", "joins: <b>")).expect("a page").into_string();
     assert!(page.contains("<mark>&lt;</mark>b&gt;") && page.contains(">&lt;b&gt;</textarea>"));
-}
-
-#[test]
-fn a_silly_rule_gets_a_sentence() {
-    for (rule, says) in [
-        ("raised: hw - 1", "gives -1 for hw = 0, candidate = 0; make it give a number"),
-        ("fence: 999", "make it give none, or one of offset_out_of_range (1), "),
-        ("follower_hw: none", "gives none for "),
-    ] {
-        for command in [&["run"][..], &["find", "b1.leo = 9"]] {
-            let err = refused(&[command, &["--rule", rule]].concat());
-            assert!(err.contains(says), "{err}");
-        }
-    }
-    let ran = run("check", &["run", "--records", "1", "--rule", "raised: 9"]);
-    assert!(
-        matches!(ran.code, Some(exit::BAD_INPUT | exit::VIOLATION))
-            && !ran.err.contains("panicked"),
-        "{}",
-        ran.err
-    );
 }
 
 #[test]

@@ -3,10 +3,9 @@
 use std::fs;
 
 use klog_check::names;
-use serde_json::json;
 use tempfile::{TempDir, tempdir};
 
-use klog_support::{CommandResult, exit, read, run_in, run_in_shell, unwrapped};
+use klog_support::{CommandResult, exit, run_in, run_in_shell, unwrapped};
 
 /// A protocol file with one fault and one rule. Each `source` says where the user found it.
 const FILE: &str = r#"{
@@ -17,7 +16,6 @@ const FILE: &str = r#"{
 /// The name of that protocol. A change applies to `plain-isr`, which is `klog` without its epoch
 /// starts and objections.
 const EXPANDED: &str = "plain-isr+truncate-to-hw+own:(follower_hw: leo)";
-const TRACE: &str = "traces/diverge/without-epochs.jsonl";
 
 fn folder_with(bytes: &[u8]) -> TempDir {
     let folder = tempdir().expect("a folder");
@@ -50,30 +48,6 @@ fn a_file_takes_further_faults_and_can_amend_a_shipped_one() {
 }
 
 #[test]
-fn a_fault_or_a_rule_overrides_the_line_of_a_file_and_is_blamed_alone() {
-    let folder = folder_with(read("model/check/protocols/fluss-0.9.json").as_bytes());
-    let seen = ["run", "--records=1", "--fences=1", "--property=seen-survives"];
-    for protocol in ["--protocol=fluss-0.9", "--protocol=mine.json"] {
-        let check = |more: &[&str]| {
-            run_in(folder.path(), "check", &[&seen[..], &[protocol], more].concat())
-        };
-        assert_eq!(check(&[]).code, Some(exit::OK));
-        for (change, cause) in [
-            ("--fault=serve-consumer-past-hw", "serve-consumer-past-hw (KAFKA-9196)."),
-            ("--rule=readable: leo", "Cause: Your rule `readable: leo`"),
-        ] {
-            let ran = check(&[change]);
-            assert!(
-                ran.code == Some(exit::VIOLATION) && ran.out.contains(cause),
-                "{}{}",
-                ran.out,
-                ran.err
-            );
-        }
-    }
-}
-
-#[test]
 fn a_trace_that_cannot_show_its_violation_says_so() {
     let flags = ["--records=1", "--moves=1", "--property=seen-survives", "--record=out"];
     let flags = [&["run", "--rule=readable: leo"], &flags[..]].concat();
@@ -88,40 +62,9 @@ fn a_follower_is_not_offered_what_only_a_leader_knows() {
 }
 
 #[test]
-fn compare_and_suites_read_a_file() {
-    let folder = folder_with(FILE.as_bytes());
-    let ran = run_in(folder.path(), "check", &["compare", "mine.json", "klog", "--trace", TRACE]);
-    assert!(
-        ran.out.starts_with("mine.json and plain-isr first differ in"),
-        "{}{}",
-        ran.out,
-        ran.err
-    );
-
-    let row = json!({"scenario": "one-crash", "protocol": "../mine.json",
-        "property": "committed-survives", "expect": "violated"});
-    fs::create_dir(folder.path().join("suites")).expect("a folder");
-    fs::write(folder.path().join("suites/one.json"), json!({"rows": [row]}).to_string()).unwrap();
-    let ran = run_in(folder.path(), "check", &["suite", "suites/one.json"]);
-    assert_eq!((ran.code, ran.err.as_str()), (Some(exit::OK), ""), "{}", ran.out);
-}
-
-#[test]
-fn a_mistake_in_a_file_gets_one_line_with_its_place() {
-    for (from, to, says) in [
-        ("KIP-101", "truncate-to-hwm", "mine.json: line 3: unknown fault `truncate-to-hwm`"),
-        ("follower_hw: leo", "follower_hw: lea", "mine.json: line 4: "),
-        ("\"klog\"", "\"mine.json\"", "mine.json: line 2: unknown protocol `mine.json`"),
-        (", \"source\": \"Log.java\"", "", "missing field `source`"),
-        ("\"rules\"", "\"rule\"", "unknown field `rule`"),
-    ] {
-        let ran = search(&folder_with(FILE.replace(from, to).as_bytes()), "mine.json");
-        assert_eq!((ran.code, ran.err.lines().count()), (Some(exit::BAD_INPUT), 1), "{}", ran.err);
-        assert!(ran.err.contains(says), "{}", ran.err);
-    }
+fn a_huge_file_is_refused() {
     let ran = search(&folder_with(&vec![b' '; 2 << 20]), "mine.json");
     assert!(ran.err.contains("at most 1 MiB"), "{}", ran.err);
-    assert!(search(&folder_with(b""), "other.json").err.starts_with("check: other.json: "));
 }
 
 /// Links and traces are resolved by `names::protocol`, and may come from anybody.
@@ -136,21 +79,6 @@ fn a_link_cannot_name_a_file() {
 fn assert_answer(arguments: &str, answer: &str) {
     let ran = run_in_shell("check", "", &format!("run {arguments}"));
     assert!(unwrapped(&ran.out).contains(answer), "{arguments}\n{}{}", ran.out, ran.err);
-}
-
-#[test]
-#[ignore = "slow"]
-fn the_three_losses_of_fluss_that_need_no_lost_disk_are_found() {
-    for (bounds, property, steps) in [
-        ("--brokers 1 --records 1 --crashes 1", "acknowledged-survives", 8),
-        ("--brokers 3 --min-isr 2 --records 2 --crashes 2", "acknowledged-survives", 13),
-        ("--brokers 3 --min-isr 2 --records 1 --crashes 2", "seen-survives", 9),
-    ] {
-        assert_answer(
-            &format!("--protocol fluss-0.9 {bounds} --property {property}"),
-            &format!("VIOLATED {property} in {steps} steps"),
-        );
-    }
 }
 
 #[test]

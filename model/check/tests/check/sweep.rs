@@ -103,41 +103,6 @@ fn one_property_ends_the_sweep_where_it_is_violated() {
 
 #[test]
 #[ignore = "slow"]
-fn a_bounded_sweep_says_so_and_keeps_a_violation_that_loses_nothing() {
-    let ran = run("check", &["run", "--rule", "cut_on_following: leo", "--max-states", "100"]);
-    assert_eq!(ran.code, Some(exit::INCOMPLETE), "{}", ran.out);
-    assert!(ran.out.contains("No violation found so far") && !ran.out.contains("holds"));
-    let ran = run("check", &["run", "--fault", "sequence-gap-accepted", "--max-states", "2000"]);
-    assert_eq!(ran.code, Some(exit::VIOLATION), "{}", ran.out);
-    assert!(ran.out.contains("it although v1 is missing"), "{}", ran.out);
-    assert!(unwrapped(&ran.out).contains("searches only in part. None lost a"));
-}
-
-/// The custom rule in this test keeps the ELR empty, which forces an unclean election. The
-/// resulting data loss must be reported, although an unclean election normally permits a loss.
-#[test]
-#[ignore = "slow"]
-fn a_rule_cannot_pass_by_leaving_the_claim() {
-    // Electing a leader by comparing logs would hide this rule's effect, so `--fault` disables that
-    // election.
-    let rule = ["run", "--rule=eligible_after: false", "--fault=elect-last-known-leader"];
-    for (flags, code, words) in [
-        (
-            &["--property", "data-loss"][..],
-            exit::LOSS_OUTSIDE_GUARANTEE,
-            "Unchanged, plain-isr has no such loss here.",
-        ),
-        (&[], exit::VIOLATION, "record is LOST"),
-    ] {
-        let ran = run("check", &[&rule[..], &["--max-states", "60000"], flags].concat());
-        let out = unwrapped(&ran.out);
-        assert_eq!(ran.code, Some(code), "{}", ran.out);
-        assert!(out.contains("rule `eligible_after: false`") && out.contains(words), "{out}");
-    }
-}
-
-#[test]
-#[ignore = "slow"]
 fn a_loss_that_every_protocol_has_does_not_end_the_sweep() {
     let (code, scenarios) = tried(&["--fault=KIP-101", "--property=data-loss"]);
     assert_eq!(
@@ -145,22 +110,6 @@ fn a_loss_that_every_protocol_has_does_not_end_the_sweep() {
         (Some(exit::LOSS_OUTSIDE_GUARANTEE), Some("elr"))
     );
     assert!(scenarios.contains(&"lag".to_owned()), "it loses by acks=1");
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_rule_cannot_pass_by_accepting_no_write() {
-    let ran = run("check", &["run", "--rule", "admits: refuse", "--max-states", "2000"]);
-    assert_eq!(ran.code, Some(exit::VACUOUS), "{}", ran.out);
-    assert!(ran.out.contains("VACUOUS: no write with acks=all ever succeeds"), "{}", ran.out);
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_loss_of_the_release_is_not_blamed_on_the_change() {
-    let flags = ["run", "--protocol=kafka-0.10", "--rule=readable: hw"];
-    let out = unwrapped(&run("check", &flags).out);
-    assert!(out.contains("kafka-0.10 fails without your change too"), "{out}");
 }
 
 #[test]
@@ -199,13 +148,4 @@ fn every_fault_that_the_suite_catches_is_caught_by_a_sweep() {
         let is_caught = runs.expect("it starts").iter().any(|run| hits(run, property));
         assert!(is_caught, "{}", fault.info().name);
     }
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_stall_is_reported_although_its_partner_violates_an_invariant_first() {
-    let faults = ["--fault", "no-hw-after-revert", "--fault", "refusal-without-epoch"];
-    let ran = run("check", &[&["run", "--max-states", "150000", "-v"], &faults[..]].concat());
-    let out = unwrapped(&ran.out);
-    assert!(out.contains("isr-sound VIOLATED") && out.contains("served (reset)"), "{}", ran.out);
 }

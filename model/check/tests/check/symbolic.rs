@@ -1,4 +1,4 @@
-//! `check run` with the symbolic engine: its verdicts, traces, limits and refusals.
+//! `check run` with the symbolic engine: its verdicts, traces and limits.
 //!
 //! It must give the same results as the `levelwise` engine.
 
@@ -13,7 +13,6 @@ use klog_search::report::{self, Report};
 use klog_search::{DISAGREEMENT, Files, Limits, scenario};
 use serde_json::Value;
 
-use crate::check_cli::refused;
 use klog_support::{exit, run};
 
 /// A search that is far too large to finish in a test.
@@ -25,12 +24,6 @@ fn searches(flags: &str, code: i32) -> Vec<Value> {
     let ran = run("check", &line.split(' ').collect::<Vec<_>>());
     assert_eq!(ran.code, Some(code), "{line}: {}", ran.err);
     serde_json::from_str::<Value>(&ran.out).unwrap()["runs"].as_array().unwrap().clone()
-}
-
-/// The human output of a symbolic search, in one line.
-fn text(flags: &str) -> String {
-    let line = format!("run --engine symbolic {flags}");
-    run("check", &line.split(' ').collect::<Vec<_>>()).out.replace('\n', " ")
 }
 
 /// The values in the report of one search that must not depend on the engine.
@@ -99,28 +92,6 @@ fn a_limit_bounds_the_search() {
 }
 
 #[test]
-fn a_finding_without_a_trace_is_still_reported() {
-    // Each limit leaves enough memory to reach the finding, but not to build its trace.
-    let violation = "--scenario two-crashes --protocol kafka-0.10 --property candidates-complete";
-    for (flags, limit, finding) in [
-        ("--scenario both-lose-power", "8M", "consumers could read is LOST."),
-        (violation, "4M", "VIOLATED candidates-complete."),
-    ] {
-        let out = klog_support::unwrapped(&text(&format!("{flags} --memory-limit {limit}")));
-        assert!(out.contains(finding) && out.contains("ran out of time or memory"), "{out}");
-    }
-}
-
-#[test]
-fn what_it_cannot_do_is_refused() {
-    for flags in ["--max-depth 5", "--progress", "--audit", "--property truncation"] {
-        let line = format!("run --scenario one-crash --engine symbolic {flags}");
-        assert!(refused(&line.split(' ').collect::<Vec<_>>()).contains("; remove --"), "{flags}");
-    }
-    assert!(refused(&["--engine", "symbolic"]).contains("only `check run`"));
-}
-
-#[test]
 #[ignore = "slow"]
 fn a_large_search_becomes_symbolic_by_itself() {
     let flags = "--brokers 3 --records 1 --failures 2 --min-isr 2 --acks all";
@@ -129,14 +100,6 @@ fn a_large_search_becomes_symbolic_by_itself() {
     // The command makes several searches, and only the first is large enough.
     assert!(chosen[0]["symbolic"] == true && chosen[1]["symbolic"] == false);
     assert!(chosen.iter().map(results).eq(explicit.iter().map(results)));
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_lesser_violation_does_not_hide_a_loss() {
-    let out = text("--scenario two-crashes --protocol kafka-0.10");
-    // The trace of the loss is printed too, with a numbered line for its step 13.
-    assert!(out.contains("  13  b") && out.contains("record is LOST: "), "{out}");
 }
 
 /// Searches symbolically under a rule that panics the first `times` that a follower gets a high

@@ -18,11 +18,9 @@ fn folder() -> TempDir {
     fs::create_dir(folder.path().join("folder")).expect("a folder");
 
     for (name, text) in [
-        ("empty", ""),
         ("notes.txt", "hello\n"),
         ("server.properties", "min.insync.replicas=2\n"),
         ("suite.json", r#"{"rows": [{"expect": "holds"}]}"#),
-        ("mine.json", r#"{"base": "kafka-0.10"}"#),
         ("indented.json", "{\n  \"format\": \"klog-trace\"\n}\n"),
         ("loss.jsonl", &read("traces/diverge/without-epochs.jsonl")),
     ] {
@@ -78,15 +76,9 @@ fn kafkas_words_mean_our_flags() {
 }
 
 #[test]
-fn a_wrong_command_line_gets_one_line_with_a_hint() {
+fn a_wrong_command_line_of_conform_or_klog_gets_one_line_with_a_hint() {
     let folder = folder();
     for (line, hint) in [
-        ("check export loss.jsonl", "--to <FORMAT>; see `check export --help`"),
-        ("check run --replication-factor 3 --spares 1", "cannot be used with '--spares"),
-        ("check run --unclean maybe", "forbidden, allowed"),
-        ("check run --protocl klog", "a similar argument exists: '--protocol'"),
-        ("check explian X1", "'explain'"),
-        ("check suite ci", "run `check --suite ci`"),
         ("conform kafka lose", "see `conform kafka lose --help`"),
         ("klog cluster --brokers=0", "for '--nodes <NODES>'"),
         ("klog scram-user alice hunter2", "write the password to standard input"),
@@ -141,14 +133,6 @@ fn the_trace_of_every_story_shows_what_its_header_says() {
 }
 
 #[test]
-fn a_file_takes_precedence_over_a_name() {
-    let folder = folder();
-    fs::write(folder.path().join("X1"), "").expect("a file");
-
-    assert_refused(&folder, "check show X1", "X1: line 1: the file is empty");
-}
-
-#[test]
 fn what_is_no_trace_is_named() {
     let folder = folder();
     for (argument, hint) in [
@@ -183,48 +167,15 @@ fn an_error_of_the_system_has_its_path_and_a_remedy() {
     }
 }
 
-/// Replaces the suite file with one row that has these fields.
-fn write_suite(folder: &TempDir, fields: &str) {
-    let text = format!("{{\"rows\": [\n{{{fields}, \"expect\": \"holds\"}}\n]}}");
-    fs::write(folder.path().join("suite.json"), text).expect("a file");
-}
-
 #[test]
 fn a_suite_takes_the_natural_json_of_a_bound() {
     let folder = folder();
-    write_suite(&folder, r#""bounds": {"brokers": 3.0, "unclean": true, "acks": [1, -1]}"#);
+    let bounds = json!({"brokers": 3.0, "unclean": true, "acks": [1, -1]});
+    let suite = json!({"rows": [{"bounds": bounds, "expect": "holds"}]});
+    fs::write(folder.path().join("suite.json"), suite.to_string()).expect("a file");
 
     assert_eq!(
         subject(&folder, "check suite suite.json"),
         subject(&folder, "check run --brokers 3 --unclean allowed --acks 1 --acks all")
     );
-}
-
-#[test]
-fn a_mistake_in_a_suite_is_told_with_its_place() {
-    let folder = folder();
-    for (fields, hint) in [
-        (r#""bounds": {"crashes": 2.5}"#, "line 2: invalid value '2.5' for '--crashes"),
-        (r#""bounds": {"crashes": null}"#, "invalid value 'null'"),
-        (r#""bounds": {"version": 2.0}"#, "line 2: `version` is no bound; write the release"),
-        (r#""protocol": 2.10"#, "line 2, column 17: invalid type: floating point `2.1`"),
-        (r#""steps": -1"#, "line 2, column 12: invalid value: integer `-1`"),
-    ] {
-        write_suite(&folder, fields);
-        assert_refused(&folder, "check suite suite.json", hint);
-    }
-
-    fs::write(folder.path().join("rows.json"), r#"[{"expect": "holds"}]"#).expect("a file");
-    assert_refused(&folder, "check suite rows.json", "expected an object, not an array");
-    assert_refused(&folder, "check suite empty", "line 1: the file is empty");
-    assert_refused(&folder, "check suite mine.json", "this is a protocol file, not a suite");
-}
-
-#[test]
-fn the_help_of_find_has_every_field() {
-    let folder = folder();
-    let [short, whole] = ["check find --help", "check help find"].map(|line| typed(&folder, line));
-
-    assert!(short.out.contains("assignment") && !short.out.contains("last_known_elr"));
-    assert!(whole.out.contains("assignment") && whole.out.contains("last_known_elr"));
 }

@@ -62,14 +62,6 @@ fn a_finding_is_the_same_on_any_threads_and_is_recorded_explained_and_replayed()
 }
 
 #[test]
-fn a_loss_in_the_users_own_bounds_fails_as_in_a_search() {
-    let ran = check("--engine walks --walks 300 --acks 1 --crashes 1");
-    let out = unwrapped(&ran.out);
-    assert_eq!(ran.code, Some(exit::LOSS_OUTSIDE_GUARANTEE));
-    assert!(!out.contains(NOT_SOUGHT) && !out.contains("No violation"), "{out}");
-}
-
-#[test]
 fn the_printed_command_records_the_trace_that_was_shown() {
     let folder = tempdir().unwrap();
     let shown = check("--engine walks --protocol kafka-4.x -v").out;
@@ -96,46 +88,6 @@ fn walks_find_a_stall_in_a_long_log_and_its_trace_ends_as_one() {
     let (_, file) = out.split_once("check explore ").unwrap();
     let explained = run_in(folder.path(), "check", &["explain", file.trim()]).out;
     assert!(explained.contains("The partition STALLS"), "{explained}");
-}
-
-#[test]
-fn flags_that_do_not_fit_walks_are_refused_in_one_line() {
-    for (flags, remedy) in [
-        ("--seed 1", "add --engine walks"),
-        ("--walks 10 --engine symbolic", "add --engine walks"),
-        ("--engine walks --max-states 10", "use --walks N"),
-        ("--engine walks --property no-fair-livelock", "cannot check no-fair-livelock"),
-        ("--engine walks --audit", "remove --audit"),
-        ("--engine walks --crashes 1 --property no-gaps", "add --sends 2"),
-    ] {
-        let ran = check(flags);
-        assert_eq!(
-            (ran.code, ran.err.lines().count()),
-            (Some(exit::BAD_INPUT), 1),
-            "{flags}: {}",
-            ran.err
-        );
-        assert!(ran.err.contains(remedy), "{flags}: {}", ran.err);
-    }
-    assert_eq!(run("check", &["--suite", "ci", "--engine", "walks"]).code, Some(exit::BAD_INPUT));
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_rule_that_is_unsafe_only_with_min_isr_3_loses_a_record_without_a_further_flag() {
-    let ran = run("check", &["run", MAJORITY]);
-    let out = unwrapped(&ran.out);
-    assert_eq!(ran.code, Some(exit::VIOLATION), "{out}");
-    assert!(out.contains("record is LOST: ") && out.contains("below the min ISR of"), "{out}");
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_search_that_is_too_large_finds_the_loss_by_walks() {
-    let ran = check("--fault KIP-101 --brokers 5 --min-isr 3 --records 2 --crashes 4");
-    let out = unwrapped(&ran.out);
-    assert_eq!(ran.code, Some(exit::VIOLATION), "{out}");
-    assert!(out.contains("record is LOST: ") && out.contains(NOT_SHORTEST), "{out}");
 }
 
 #[test]

@@ -4,8 +4,8 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Command;
 
-use crate::binary;
 use crate::process::Process;
+use crate::{binary, installed};
 
 /// A running `explore` command.
 pub struct Explorer {
@@ -17,7 +17,7 @@ pub struct Explorer {
 impl Explorer {
     /// Starts `check` or `conform` on a free port, and waits until it listens.
     pub fn start(program: &str) -> Self {
-        Self::of(Command::new(binary(program)).arg("explore"))
+        Self::of(installed(binary(program)).arg("explore"))
     }
 
     /// Like [`Self::start`], for an `explore` command with options.

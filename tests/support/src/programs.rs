@@ -89,6 +89,8 @@ pub fn installed(program: &Path) -> Command {
     let path = env::join_paths([binaries].into_iter().chain(env::split_paths(&path)));
     let mut command = Command::new(program);
     command.arg0(program.file_name().expect("a file")).env("PATH", path.expect("a path"));
+    // With this, a program of the test's own package would think that Cargo had started it.
+    command.env_remove("CARGO_PKG_NAME");
     command
 }
 

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use crate::check_cli::{MEASURED, refused};
 use klog_support::process::eventually;
-use klog_support::{CommandResult, binary, exit, root, run};
+use klog_support::{CommandResult, binary, exit, installed, root, run};
 
 /// The smallest memory limit that allows spilling.
 const LITTLE: [&str; 2] = ["--memory-limit", "16M"];
@@ -208,7 +208,7 @@ fn a_search_that_spills_and_is_resumed_says_the_same() {
 
 /// Starts a search, and waits until it has a checkpoint.
 fn started(arguments: &[&str], kept: &str) -> Child {
-    let mut command = Command::new(binary("check"));
+    let mut command = installed(binary("check"));
     command.current_dir(root()).args(arguments).args(["--checkpoint", kept, "--format", "json"]);
     let mut child =
         command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");

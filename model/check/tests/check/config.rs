@@ -10,8 +10,8 @@ mod following;
 mod hiding;
 
 use std::fmt::Write as _;
-use std::process::Command;
 
+use klog_support::{binary, installed};
 use klog_terminal::exit::{LOSS, OK};
 use klog_terminal::screen::{LINES, WIDTH};
 use serde_json::{Value, json};
@@ -26,7 +26,7 @@ fn config_with(text: &str, flags: &str) -> (u8, String) {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("file"), text).unwrap();
     let line = format!("config file {flags}");
-    let mut check = Command::new(env!("CARGO_BIN_EXE_check"));
+    let mut check = installed(binary("check"));
     let output = check.current_dir(&folder).args(line.split_whitespace()).output().unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(errors.lines().all(|line| line.starts_with("check: so far")), "{errors}");
@@ -86,7 +86,7 @@ fn an_omitted_file_that_terraform_would_load_is_doubted() {
 
     // Name only two of the files. An omitted `network.tf` is not doubted, because it is an
     // ordinary file of the module.
-    let mut check = Command::new(env!("CARGO_BIN_EXE_check"));
+    let mut check = installed(binary("check"));
     check.current_dir(&folder).args("config main.tf ./given.auto.tfvars --format json".split(' '));
     let document: Value = serde_json::from_slice(&check.output().unwrap().stdout).unwrap();
     let cause = "Terraform loads this file, but it was not read";

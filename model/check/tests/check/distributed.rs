@@ -10,7 +10,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use klog_support::process::{Process, eventually};
-use klog_support::{CommandResult, binary, exit, root, run};
+use klog_support::{CommandResult, binary, exit, installed, root, run};
 
 /// Writes a hosts file for two processes. Returns its path and the reservations of its ports.
 fn hosts(folder: &TempDir) -> (PathBuf, [ReservedPort; 2]) {
@@ -26,7 +26,7 @@ struct Searcher(Process);
 impl Searcher {
     /// Starts `check` as the process with this index in the hosts file.
     fn start(arguments: &[&str], hosts: &PathBuf, process: usize) -> Self {
-        let mut command = Command::new(binary("check"));
+        let mut command = installed(binary("check"));
         command.current_dir(root()).args(arguments).args(["--threads", "1", "--hosts"]).arg(hosts);
         command.args(["--process", &process.to_string()]);
         Self(Process::spawn(command.stderr(Stdio::piped())))

@@ -3,7 +3,6 @@
 //! The tests write `at=99` in a link for the last step of a path.
 
 use std::fs;
-use std::process::Command;
 
 use klog_check::account::blame::Blame;
 use klog_check::explorer::link::StepCode;
@@ -16,7 +15,7 @@ use tempfile::TempDir;
 
 use klog_support::Explorer;
 use klog_support::process::eventually;
-use klog_support::{binary, committed, exit, read, run, unwrapped};
+use klog_support::{binary, committed, exit, installed, read, run, unwrapped};
 
 const FETCH: Action = Action::DeliverFetch { from: 2, to: 1, connection: Connection::Open };
 const START: &str = "/?of=one-crash&rules=klog";
@@ -130,7 +129,7 @@ fn a_stale_or_damaged_link_is_reported() {
 
 #[test]
 fn a_link_opens_on_an_explorer_with_other_bounds_or_without_its_trace() {
-    let mut larger = Command::new(binary("check"));
+    let mut larger = installed(binary("check"));
     let larger = Explorer::of(larger.args(["explore", "--scenario=one-crash", "--brokers=4"]));
     let usual = Explorer::start("check");
     let again = usual.body(&take(&usual, START, CRASH));

@@ -97,7 +97,7 @@ fn the_commands_are_spelled_as_check_was_started() {
     // Started by cargo, `check` suggests cargo, with the manifest's path if it is in another
     // folder.
     let by_cargo = |folder: &Path| {
-        let mut check = Command::new(binary("check"));
+        let mut check = installed(binary("check"));
         check.env("CARGO_PKG_NAME", "klog-check").current_dir(folder);
         check.env("CARGO_MANIFEST_DIR", root().join("model/check"));
         commands(check).remove(2)

@@ -5,13 +5,14 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
+use klog_support::{binary, installed};
 use klog_terminal::exit::{OK, USAGE};
 use tempfile::{TempDir, tempdir};
 
 const TRACE: &str = "traces/diverge/kip101-scenario-1.jsonl";
 
 fn check(folder: &TempDir, arguments: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_check"));
+    let mut command = installed(binary("check"));
     command.current_dir(folder).args(arguments.split(' '));
     command
 }

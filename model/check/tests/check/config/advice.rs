@@ -1,7 +1,9 @@
 //! Tests that the verdict's sentence is true, and that its advice is whole and does no harm.
 
 use std::io::{BufRead, BufReader, Write};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
+
+use klog_support::{binary, installed};
 
 use super::deployment::{Deployment, Format};
 use super::{GOOD, assert_fits, stdout, unwrapped};
@@ -98,7 +100,7 @@ fn whoever_must_move_data_first_hears_how_to_keep_it() {
 /// The input comes only after the first report, however fast the machine is.
 #[test]
 fn progress_is_shown_before_any_search() {
-    let mut check = Command::new(env!("CARGO_BIN_EXE_check"));
+    let mut check = installed(binary("check"));
     check.args(["config", "-"]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
     let mut check = check.spawn().unwrap();
     let mut errors = BufReader::new(check.stderr.take().unwrap()).lines();

@@ -1,8 +1,8 @@
 //! Tests the arguments of `check config` that are not plain files: folders and `name=value`.
 
 use std::fs;
-use std::process::Command;
 
+use klog_support::{binary, installed};
 use klog_terminal::exit::USAGE;
 use serde_json::{Value, json};
 
@@ -27,7 +27,7 @@ fn run(files: &[(&str, &str)], arguments: &str) -> Result<Value, String> {
     }
 
     let line = format!("config {arguments} --format json --failures 1 --max-states 100");
-    let mut check = Command::new(env!("CARGO_BIN_EXE_check"));
+    let mut check = installed(binary("check"));
     let output = check.current_dir(&folder).args(line.split(' ')).output().unwrap();
     if output.status.success() {
         return Ok(serde_json::from_slice(&output.stdout).unwrap());

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
-use std::process::Command;
 
+use klog_support::{binary, installed};
 use levelwise::fingerprint::of_value;
 use serde_json::Value;
 
@@ -379,7 +379,7 @@ pub fn answer<T: AsRef<[u8]>>(files: &BTreeMap<String, T>) -> Value {
     }
 
     let line = "config . --format json --failures 1 --max-states 2000 --threads 1";
-    let mut check = Command::new(env!("CARGO_BIN_EXE_check"));
+    let mut check = installed(binary("check"));
     let output = check.current_dir(&folder).args(line.split(' ')).output().unwrap();
     assert!(matches!(output.status.code(), Some(0 | 2)), "{output:?}");
     serde_json::from_slice(&output.stdout).unwrap_or_default()

@@ -12,7 +12,7 @@ use klog_drill::forecast::{Prediction, predict};
 use serde_json::{Value, json};
 use tempfile::{TempDir, tempdir};
 
-use klog_support::{CommandResult, binary, exit, golden, root, run, run_in, unwrapped};
+use klog_support::{CommandResult, binary, exit, golden, installed, root, run, run_in, unwrapped};
 
 // ---- The search ----
 
@@ -401,7 +401,7 @@ fn a_driver_that_fails_later_leaves_the_earlier_verdicts_and_no_green_report() {
 fn no_process_outlives_a_conform_that_is_killed() {
     let folder = toy(&[]);
     let driver = "sleep 600 & echo $! >>helpers; kill -KILL $PPID";
-    let mut conform = Command::new(binary("conform"));
+    let mut conform = installed(binary("conform"));
     conform.args(["drill", "--driver", &format!("sleep 1; {driver}")]).current_dir(&folder);
     assert_eq!(conform.stdout(Stdio::null()).stderr(Stdio::null()).status().unwrap().code(), None);
     assert!(folder.path().join("helpers").exists());
@@ -427,7 +427,7 @@ fn only_a_release_that_needs_jdk_8_takes_it_from_java8_home() {
         ("0.11.0.3", "", "missing-17"),
         ("3.9.1", "missing-8", "missing-17"),
     ] {
-        let mut conform = Command::new(binary("conform"));
+        let mut conform = installed(binary("conform"));
         conform.args(["drill", "X1", "--system", "kafka", "--release", release]);
         conform.env("JAVA8_HOME", java8_home).env("JAVA_HOME", "missing-17");
         let ran = CommandResult::from(conform.output().unwrap());

@@ -2,7 +2,6 @@
 //! `.ci/run kafka` runs the command against real Kafka.
 
 use std::collections::BTreeSet;
-use std::process::Command;
 
 use std::path::Path;
 
@@ -22,7 +21,7 @@ use klog_trace::property::Property;
 use klog_trace::view::Session;
 use klog_trace::{Action, Trace, check_header};
 
-use klog_support::{CommandResult, binary, exit, root, run};
+use klog_support::{CommandResult, binary, exit, installed, root, run};
 
 /// A driver that behaves like `kafka-4.x`.
 struct StandIn {
@@ -248,7 +247,7 @@ fn a_trace_that_the_kafka_model_made_with_fewer_faults_is_followed_under_those()
 }
 
 fn without_java(arguments: &str) -> CommandResult {
-    let mut conform = Command::new(binary("conform"));
+    let mut conform = installed(binary("conform"));
     conform.current_dir(root()).env("PATH", "").arg("kafka").args(arguments.split(' '));
     CommandResult::from(conform.output().unwrap())
 }

@@ -1,7 +1,6 @@
 //! A trace of `conform search` in the Explorer, and in the other commands that read traces.
 
 use std::fs;
-use std::process::Command;
 
 use klog_show::sequence::Diagram;
 use klog_trace::searched::{Action, Finding, Sent, Step, Trace};
@@ -9,7 +8,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use klog_support::Explorer;
-use klog_support::{binary, exit, read, root, run, unwrapped};
+use klog_support::{binary, exit, installed, read, root, run, unwrapped};
 
 const LOSS: &str = "tests/tools/harness/tests/searched-loss.jsonl";
 const HEADLINE: &str = "An acknowledged record is LOST in 11 steps";
@@ -35,7 +34,7 @@ fn both_programs_open_the_file_at_the_address_of_its_upload() {
     let (_, address) = Explorer::start("check").open(read(LOSS).as_bytes());
 
     for program in ["check", "conform"] {
-        let mut command = Command::new(binary(program));
+        let mut command = installed(binary(program));
         let explorer = Explorer::of(command.arg("explore").arg(root().join(LOSS)));
         let (_, page) = explorer.get(&address);
 

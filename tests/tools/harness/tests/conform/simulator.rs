@@ -7,13 +7,12 @@ use std::time::Duration;
 
 use klog_sim::simulator::{self, Plan};
 use serde_json::{Value, json};
-use std::process::Command;
 
 use crate::regressions::REGRESSIONS;
-use klog_support::{CommandResult, binary, exit, files, root, run};
+use klog_support::{CommandResult, binary, exit, files, installed, root, run};
 
 fn simulate(out: &Path, words: &str) -> CommandResult {
-    let mut conform = Command::new(binary("conform"));
+    let mut conform = installed(binary("conform"));
     conform.arg("simulate").args(words.split(' ')).env("TMPDIR", out).current_dir(root());
     conform.output().expect("it starts").into()
 }

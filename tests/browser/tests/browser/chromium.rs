@@ -1,7 +1,7 @@
 //! Chromium. What WebDriver lacks, such as the emulation of screens, goes to its DevTools.
 
-use std::fs;
 use std::path::Path;
+use std::{env, fs};
 
 use fantoccini::actions::{InputSource as _, KeyAction, KeyActions};
 use fantoccini::key::Key;
@@ -26,17 +26,20 @@ impl WebDriverCompatibleCommand for Extension {
     }
 }
 
-/// A running browser. Commands go to the most recently opened tab.
+/// A running browser. It has one tab.
 pub struct Chromium(Session);
 
 impl Chromium {
     pub fn start() -> Self {
-        let args =
-            ["headless", "no-sandbox", "disable-gpu", "disable-dev-shm-usage", "hide-scrollbars"];
+        // The whole browser takes several times as long to start, and to open a tab.
+        let path = env::var_os("PATH").unwrap_or_default();
+        let mut programs = env::split_paths(&path).map(|it| it.join("chromium-headless-shell"));
+        let binary = programs.find(|it| it.exists()).expect("`.ci/run --all` installs Chromium");
+        let args = ["no-sandbox", "disable-gpu", "disable-dev-shm-usage", "hide-scrollbars"];
         Self(Session::start("chromedriver", |downloads| {
             let prefs = json!({"download.default_directory": downloads});
             json!({
-                "goog:chromeOptions": {"args": args, "prefs": prefs},
+                "goog:chromeOptions": {"binary": binary, "args": args, "prefs": prefs},
                 "goog:loggingPrefs": {"browser": "SEVERE", "performance": "ALL"},
             })
         }))
@@ -51,9 +54,10 @@ impl Chromium {
         self.extension("goog/cdp/execute", json!({"cmd": method, "params": params}))
     }
 
-    /// Opens an address in a new tab.
+    /// Opens an address in a new tab, which replaces the former one.
     pub fn open(&mut self, address: &str) {
         let tab = self.0.run(self.0.client.new_window(true));
+        self.0.run(self.0.client.close_window());
         self.0.run(self.0.client.switch_to_window(tab.handle));
         self.0.run(self.0.client.goto(address));
     }

@@ -2,7 +2,6 @@
 
 use std::fmt::Debug;
 use std::fs;
-use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
@@ -14,11 +13,11 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-/// The browser and its driver are killed on drop.
+/// The browser and its driver end on drop.
 pub struct Session {
     pub client: Client,
     runtime: Runtime,
-    driver: Supervised,
+    _driver: Supervised,
     /// Holds the browser's profile and downloads.
     folder: TempDir,
 }
@@ -32,7 +31,7 @@ impl Session {
 
         let port = ReservedPort::new().expect("a port");
         let mut command = Command::new(driver);
-        command.arg(format!("--port={}", port.address.port())).process_group(0);
+        command.arg(format!("--port={}", port.address.port()));
         command.env("HOME", folder.path()).env("TMPDIR", folder.path());
         command.stdout(Stdio::null()).stderr(Stdio::null());
         let driver = Supervised::spawn(&mut command).expect("`.ci/run --all` installs the driver");
@@ -42,7 +41,7 @@ impl Session {
         let runtime = Runtime::new().expect("a runtime");
         let address = format!("http://{}", port.address);
         let client = retry(|| runtime.block_on(builder.connect(&address)));
-        Self { client, runtime, driver, folder }
+        Self { client, runtime, _driver: driver, folder }
     }
 
     /// Waits for a command of [`Self::client`], which must succeed. It fails if a dialog is open.
@@ -68,6 +67,7 @@ impl Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        self.driver.kill_group();
+        // This ends the browser, which would outlive its driver.
+        self.runtime.block_on(self.client.clone().close()).ok();
     }
 }

@@ -395,7 +395,7 @@ impl Section {
 
         if let Scope::Broker(name) = scope {
             let nodes = sources.place(name);
-            let is_new = std::mem::replace(&mut nodes.brokers, 1) == 0;
+            let is_new = replace(&mut nodes.brokers, 1) == 0;
             let listeners = value("advertisedlisteners").or(value("listeners"));
             let host = listeners.and_then(|(list, _)| host_of(list));
             nodes.domains.extend(host.clone());

@@ -52,7 +52,7 @@ fn clients_carry_on_when_a_leader_is_killed() {
     for client in &mut clients {
         client.send("gzip");
     }
-    std::thread::sleep(Duration::from_millis(300));
+    thread::sleep(Duration::from_millis(300));
     kill_process(broker_1_pid, Signal::KILL).unwrap();
     thread::scope(|scope| {
         for client in &mut clients {

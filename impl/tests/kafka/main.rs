@@ -16,6 +16,6 @@ mod java;
 mod server;
 mod settings;
 #[path = "../server/support.rs"]
-#[expect(dead_code, reason = "the tests of the server use the rest")]
+#[expect(dead_code, unused_imports, reason = "the tests of the server use the rest")]
 mod support;
 mod wire;

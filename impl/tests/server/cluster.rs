@@ -8,8 +8,7 @@ use rustix::process::Signal;
 use tempfile::tempdir;
 
 use crate::support::{
-    ACKS_ALL, Client, EXIT_UNAVAILABLE, EXIT_USAGE, Process, TOPIC, eventually, klog, signal,
-    suspend, thread_states,
+    ACKS_ALL, Client, EXIT_USAGE, Process, eventually, klog, signal, suspend, thread_states,
 };
 
 /// Waits for a broker to exit, and restarts it with the command that the cluster prints.

@@ -10,7 +10,7 @@ use std::thread;
 use klog::server::sync_file;
 use tempfile::tempdir;
 
-use crate::support::{ACKS_ALL, EXIT_NO, Process, TOPIC, broker, eventually, klog};
+use crate::support::{ACKS_ALL, Client, EXIT_NO, Process, TOPIC, broker, eventually, klog};
 use crate::support::{reserved_address, single_broker_settings};
 
 /// Flushes hang while a test holds this lock.

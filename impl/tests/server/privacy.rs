@@ -11,7 +11,7 @@ use klog::wire::{DescribeConfigsRequest, DescribeConfigsResponse, DescribeResour
 use tempfile::tempdir;
 
 use crate::fleet::CURRENT;
-use crate::support::{Process, broker, eventually, single_broker_settings};
+use crate::support::{Client, Process, broker, eventually, single_broker_settings};
 
 /// Starts the broker of the file `settings`, with a umask that hides nothing.
 fn serve(dir: &Path) -> Process {

@@ -72,7 +72,7 @@ fn a_retry_is_appended_once_and_acknowledged_only_when_committed() {
 
     // After sequence 0, sequence 2 leaves a gap.
     let (position, _) = send_until_acknowledged(&brokers, (id, 0));
-    let Broker { address: leader, pid: leader_pid } = brokers.remove(position);
+    let Broker { address: leader, pid: leader_pid, .. } = brokers.remove(position);
     assert_eq!(send(&leader, (id, 2), TIMEOUT_MS), Err(ErrorCode::OutOfOrderSequenceNumber));
 
     // While a follower is paused, neither a batch nor its retry is acknowledged. Afterwards a third

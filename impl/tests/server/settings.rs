@@ -11,7 +11,7 @@ use serde_json::json;
 use tempfile::tempdir;
 
 use crate::fleet::{CURRENT, Fleet};
-use crate::support::{EXIT_USAGE, Process, broker, klog, reserved_address};
+use crate::support::{Client, EXIT_USAGE, Process, broker, klog, reserved_address};
 
 const CLEAN: &str = "\
 # A comment

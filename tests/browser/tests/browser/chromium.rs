@@ -182,3 +182,11 @@ impl Chromium {
         [requests, log("browser")].concat()
     }
 }
+
+impl Drop for Chromium {
+    /// chromedriver would kill only the script with which Debian starts the browser.
+    fn drop(&mut self) {
+        let close = Extension("goog/cdp/execute", json!({"cmd": "Browser.close", "params": {}}));
+        self.0.runtime.block_on(self.0.client.issue_cmd(close)).ok();
+    }
+}

@@ -35,24 +35,22 @@ fn nothing_leaves_its_border_and_no_text_covers_another() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut chromium = Chromium::start();
     let mut drawings = 0;
-    for name in ["conform", "core", "diverge", "kafka"] {
-        // Put the exported pages of all traces in this folder into one file. Without the script
-        // that plays them, every frame can be shown at once.
-        let files = fs::read_dir(root.join("traces").join(name)).expect("a folder of traces");
-        let report = |file: std::io::Result<fs::DirEntry>| {
-            let bytes = fs::read(file.expect("a name").path()).expect("a file");
-            write(&Trace::from_bytes(&bytes).expect("a trace"))
-        };
-        let page = folder.path().join(format!("{name}.html"));
-        let without_player =
-            |page: String| page.replace("<script type=\"module\">", "<script type=\"none\">");
-        fs::write(&page, files.map(report).map(without_player).collect::<String>())
-            .expect("written");
+    let of_folder = |name| fs::read_dir(root.join("traces").join(name)).expect("traces");
+    let files = ["conform", "core", "diverge", "kafka"].into_iter().flat_map(of_folder);
+    let paths: Vec<_> = files.map(|file| file.expect("a name").path()).collect();
+    for some in paths.chunks(20) {
+        // Put the exported pages of these traces into one file. Without the script that plays
+        // them, every frame can be shown at once.
+        let export = |path| write(&Trace::from_bytes(&fs::read(path).unwrap()).expect("a trace"));
+        let text: String = some.iter().map(export).collect();
+        let page = folder.path().join("traces.html");
+        fs::write(&page, text.replace("<script type=\"module\">", "<script type=\"none\">"))
+            .unwrap();
 
         chromium.open(&format!("file://{}", page.display()));
         chromium.resize(1280, 800);
         chromium.eval("document.querySelectorAll('.frame').forEach(frame => frame.hidden = false)");
-        assert_eq!(chromium.eval(&format!("[...new Set({FLAWS})]")), json!([]), "{name}");
+        assert_eq!(chromium.eval(&format!("[...new Set({FLAWS})]")), json!([]), "{some:?}");
         drawings +=
             chromium.eval("document.querySelectorAll('.lanes').length").as_u64().unwrap_or(0);
     }

@@ -16,7 +16,7 @@ use tokio::runtime::Runtime;
 /// The browser and its driver end on drop.
 pub struct Session {
     pub client: Client,
-    runtime: Runtime,
+    pub runtime: Runtime,
     _driver: Supervised,
     /// Holds the browser's profile and downloads.
     folder: TempDir,

@@ -84,7 +84,9 @@ pub fn run_with_input(line: &str, input: &str) -> CommandResult {
 
 /// Returns a command that starts `program` as if the workspace's binaries were installed on `PATH`.
 pub fn installed(program: &Path) -> Command {
-    let binaries = program.parent().expect("a folder").to_owned();
+    // A program that is given by its name, such as `sh`, may start any of ours.
+    let ours = if program.is_absolute() { program } else { binary("conform") };
+    let binaries = ours.parent().expect("a folder").to_owned();
     let path = env::var_os("PATH").unwrap_or_default();
     let path = env::join_paths([binaries].into_iter().chain(env::split_paths(&path)));
     let mut command = Command::new(program);

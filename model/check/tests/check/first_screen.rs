@@ -108,7 +108,7 @@ fn the_commands_are_spelled_as_check_was_started() {
 
     // Started by a path, it gives `conform` the same folder.
     let mut by_path = Command::new("./check");
-    by_path.current_dir(binary("check").parent().expect("a folder"));
+    by_path.env_remove("CARGO_PKG_NAME").current_dir(binary("conform").parent().expect("a folder"));
     assert_eq!(commands(by_path)[2], replay("./conform"));
 
     let folder = tempdir().expect("a folder");
@@ -117,7 +117,7 @@ fn the_commands_are_spelled_as_check_was_started() {
     let alone = folder.path().join("it's here");
     std::os::unix::fs::symlink(binary("check"), &alone).expect("a link");
     let mut check = Command::new(&alone);
-    check.env("PATH", folder.path());
+    check.env_remove("CARGO_PKG_NAME").env("PATH", folder.path());
     let lines = commands(check);
     assert!(lines[0].ends_with(&format!("it's here\" explore {TRACE_WITHOUT_EPOCHS}")));
     let package = lines[1].strip_prefix("cargo install --locked --path ").expect(&lines[1]);

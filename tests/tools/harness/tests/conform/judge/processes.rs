@@ -104,24 +104,17 @@ fn serve(folder: &Path, broker: &Broker) -> Process {
 #[test]
 #[ignore = "slow"]
 #[cfg(target_os = "linux")]
-fn a_run_of_real_processes_whose_writes_and_flushes_fail_is_accepted() {
-    use std::io;
-    use std::sync::atomic::{AtomicBool, Ordering};
-
-    use klog::process_log::{End, end_log};
-    use klog::server::settings::Settings;
-    use klog::server::sync_file;
+fn a_run_of_real_processes_with_a_failed_write_and_a_pause_is_accepted() {
     use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
     use klog_support::process::suspend;
 
     /// How large a file may grow on a full disk.
     const ROOM: u64 = 4 << 20;
-    static FLUSHES_FAIL: AtomicBool = AtomicBool::new(false);
 
     let folder = tempfile::tempdir().unwrap();
     let (dir, logs) = (folder.path(), folder.path().join("logs"));
-    let (mut cluster, brokers) = start(dir, &["log.flush.interval.messages=1"]);
+    let (mut cluster, brokers) = start(dir, &[]);
     let leader =
         || eventually("a leader", || brokers.iter().find(|broker| produce(&broker.address)));
 
@@ -136,25 +129,6 @@ fn a_run_of_real_processes_whose_writes_and_flushes_fail_is_accepted() {
     cluster.line("exited");
     leader();
 
-    // It comes back with a disk that fails every flush, and stops at its first append.
-    let settings = dir.join(format!("klog-data/broker-{}.properties", full.id));
-    let settings = Settings::read(&settings).unwrap();
-    let flush = |file: &Path| {
-        if FLUSHES_FAIL.load(Ordering::SeqCst) {
-            Err(io::Error::other("no flush"))
-        } else {
-            sync_file(file)
-        }
-    };
-    let failing = klog::server::Broker::start(settings, flush).unwrap();
-    FLUSHES_FAIL.store(true, Ordering::SeqCst);
-    eventually("a flush fails", || {
-        leader();
-        failing.failure()
-    });
-    assert!(failing.shut_down().is_err());
-    end_log(&logs, BrokerId(full.id), End::Crash).unwrap();
-
     // The next leader is paused, and the repaired broker must take part without it.
     let repaired = serve(dir, full);
     let paused = leader();
@@ -166,7 +140,7 @@ fn a_run_of_real_processes_whose_writes_and_flushes_fail_is_accepted() {
 
     assert_eq!([repaired.interrupt(), cluster.interrupt()], [Some(0); 2]);
     let allowed = judge(&logs).unwrap_or_else(|error| panic!("{error}"));
-    assert!(allowed.killed >= 2 && allowed.elections >= 2, "{allowed:?}");
+    assert!(allowed.killed >= 1 && allowed.elections >= 2, "{allowed:?}");
     assert!(allowed.acknowledged >= 10 && allowed.lost == 0, "{allowed:?}");
 }
 

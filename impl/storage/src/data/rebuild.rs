@@ -8,7 +8,7 @@
 //! its leader epochs can be read. Otherwise nothing is taken from it.
 //!
 //! The new log is built in a scratch directory. Once complete, it is renamed to one that ends in
-//! [`COMPLETE`]. From then on a starting broker finishes the exchange. A damaged log that may still
+//! `COMPLETE`. From then on a starting broker finishes the exchange. A damaged log that may still
 //! matter is set aside.
 
 use std::ops::Range;

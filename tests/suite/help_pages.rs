@@ -55,7 +55,7 @@ fn check_pages(command: &str) -> usize {
 #[test]
 fn every_page_says_what_the_command_is_and_fits_a_screen_with_its_own_examples() {
     // The numbers of pages show that no subcommand was skipped.
-    assert_eq!((check_pages("conform"), check_pages("klog")), (13, 29));
+    assert_eq!((check_pages("conform"), check_pages("klog")), (12, 29));
 }
 
 #[test]

@@ -6,14 +6,13 @@ pub mod process;
 mod programs;
 mod traces;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 pub use explorer::Explorer;
 pub use programs::{CommandResult, binary, cargo, installed, unwrapped};
 pub use programs::{run, run_in, run_in_shell, run_with_input};
 pub use traces::{NamedTrace, committed, conforming, is_conform};
-use walkdir::{DirEntry, WalkDir};
 
 /// Returns the root of the workspace.
 pub fn root() -> &'static Path {
@@ -28,13 +27,16 @@ pub fn read(name: &str) -> String {
     fs::read_to_string(root().join(name)).unwrap_or_else(|e| panic!("{name}: {e}"))
 }
 
+/// Returns the paths that match a pattern, which is given from the root, in alphabetical order.
+fn matching(pattern: &str) -> impl Iterator<Item = PathBuf> + use<> {
+    let root = glob::Pattern::escape(&root().to_string_lossy());
+    glob::glob(&format!("{root}/{pattern}")).expect(pattern).map(|path| path.expect("a file"))
+}
+
 /// Returns the sorted paths, from the root, of the project's files with this ending.
 pub fn files(ending: &str) -> Vec<String> {
-    let top = fs::read_dir(root()).expect("a checkout").map(|entry| entry.expect("a file").path());
-    let folders = ["docs", "impl", "model", "tests", "traces"].map(|name| root().join(name));
-    let below = folders.into_iter().flat_map(WalkDir::new).flatten().map(DirEntry::into_path);
-
-    let paths = top.chain(below).filter(|path| path.is_file());
+    let patterns = ["*", "docs/**/*", "impl/**/*", "model/**/*", "tests/**/*", "traces/**/*"];
+    let paths = patterns.into_iter().flat_map(matching).filter(|path| path.is_file());
     let relative = paths.map(|path| path.strip_prefix(root()).unwrap().display().to_string());
     let mut found: Vec<_> = relative.filter(|path| path.ends_with(ending)).collect();
     found.sort();

@@ -5,9 +5,8 @@ use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use klog_trace::{Expect, Trace};
-use walkdir::WalkDir;
 
-use crate::root;
+use crate::matching;
 
 /// A committed trace with its file name.
 #[derive(Clone)]
@@ -26,9 +25,7 @@ pub fn committed() -> Vec<NamedTrace> {
 }
 
 fn files_below(folder: &str) -> impl Iterator<Item = PathBuf> {
-    let files = WalkDir::new(root().join("traces").join(folder)).sort_by_file_name();
-    let paths = files.into_iter().map(|entry| entry.expect("a folder of traces").into_path());
-    paths.filter(|path| path.extension().is_some_and(|extension| extension == "jsonl"))
+    matching(&format!("traces/{folder}/**/*.jsonl"))
 }
 
 fn read_committed() -> Vec<NamedTrace> {

@@ -49,6 +49,7 @@ pub fn cargo(subcommand: &str) -> Command {
     cargo.args(["--profile", if is_thorough { "thorough" } else { "dev" }]);
 
     // Some build scripts would run again because of the variables that describe the test's package.
+    cargo.env_remove("OUT_DIR");
     for (name, _) in env::vars_os() {
         let text = name.to_string_lossy();
         if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {

@@ -29,6 +29,5 @@ fn reserve_switches() -> MutexGuard<'static, ()> {
 
 /// Returns the result of `run`, or the message of its panic.
 fn catch_panic<T>(run: impl FnOnce() -> T) -> Result<T, String> {
-    catch_unwind(AssertUnwindSafe(run))
-        .map_err(|panic| levelwise::panic_message(&*panic).to_owned())
+    catch_unwind(AssertUnwindSafe(run)).map_err(|panic| levelwise::panic_message(&*panic))
 }

@@ -1,39 +1,15 @@
 //! The real code recovers from a crash at any point of any stored trace.
 
 use klog_conform::crash_points::CrashPoints;
-use klog_model::Protocol;
-use klog_search::system::System;
-use klog_trace::bounds::Bounds;
-use klog_trace::{Acks, Action, Connection};
-
-use crate::reassignment::replayed;
 use klog_support::{committed, is_conform};
+use klog_trace::Action;
 
-/// The leader shrinks the ISR to itself, and deletes an idempotent producer's batch. It then
-/// appends and deletes another record, which it never flushes.
-const TWO_DELETIONS: [Action; 9] = [
-    Action::LagCheck { broker: 1 },
-    Action::DeliverAlterPartition { from: 1, connection: Connection::Open },
-    Action::ApplyMetadata { broker: 1, records: 1 },
-    Action::Send { broker: 1, value: 1 },
-    Action::Verdict { broker: 1 },
-    Action::DeleteRecords { broker: 1, to: 1 },
-    Action::Produce { broker: 1, acks: Acks::All },
-    Action::Verdict { broker: 1 },
-    Action::DeleteRecords { broker: 1, to: 2 },
-];
+use crate::two_deletions::two_deletions;
 
-fn assert_every_crash_point_recovers(path: &[Action]) {
-    let bounds = Bounds {
-        records: 2,
-        acks: vec![Acks::All],
-        sends: 1,
-        lag_checks: 1,
-        deletions: 2,
-        power_losses: 1,
-        ..Bounds::NOTHING
-    };
-    let trace = replayed(&System::new(Protocol::plain(), bounds), path);
+fn assert_every_crash_point_recovers(after_deletions: &[Action]) {
+    let trace = two_deletions(after_deletions);
+    klog_conform::replay(&trace)
+        .unwrap_or_else(|failure| panic!("{}", failure.report("path", "memory")));
     CrashPoints::default().check(&trace).unwrap_or_else(|error| panic!("{error}"));
 }
 
@@ -41,14 +17,13 @@ fn assert_every_crash_point_recovers(path: &[Action]) {
 /// before the new snapshot, so the former one must still be there.
 #[test]
 fn a_crash_during_a_deletion_keeps_the_producer_state_of_an_earlier_one() {
-    assert_every_crash_point_recovers(&TWO_DELETIONS);
+    assert_every_crash_point_recovers(&[]);
 }
 
 /// After the power loss the log ends before its start, so its recovery replaces the segments.
 #[test]
 fn a_crash_during_a_recovery_keeps_the_producer_state_of_deleted_records() {
-    let power_loss = Action::PowerLoss { broker: 1, keep: 0 };
-    assert_every_crash_point_recovers(&[&TWO_DELETIONS[..], &[power_loss]].concat());
+    assert_every_crash_point_recovers(&[Action::PowerLoss { broker: 1, keep: 0 }]);
 }
 
 #[test]

@@ -19,6 +19,7 @@ mod rule_sets;
 mod secrets;
 mod shipped;
 mod spellings;
+mod two_deletions;
 mod walker;
 mod walks;
 mod wrong_disks;

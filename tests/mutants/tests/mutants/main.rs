@@ -9,6 +9,8 @@ mod reasons;
 #[path = "../../../tools/harness/tests/conform/regressions.rs"]
 mod regressions;
 mod search;
+#[path = "../../../suite/two_deletions.rs"]
+mod two_deletions;
 #[path = "../../../suite/walker.rs"]
 mod walker;
 

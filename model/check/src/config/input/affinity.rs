@@ -22,7 +22,8 @@ pub fn domains(pod: &Node, labels: Option<&Node>) -> Vec<Domain> {
     let pinned = selected.chain(named).chain(required);
     let pinned = pinned.filter_map(|(label, value)| domain(label, value.text().ok()?));
 
-    let terms = pod.at(&["affinity", "podAffinity"]).into_iter().flat_map(|it| it.list(REQUIRED));
+    let pod_affinity = pod.at(&["affinity", "podAffinity"]);
+    let terms = pod_affinity.into_iter().flat_map(|affinity| affinity.list(REQUIRED));
     pinned.chain(terms.filter_map(|term| with_each_other(term, labels))).collect()
 }
 

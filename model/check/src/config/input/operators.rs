@@ -103,9 +103,11 @@ impl Cluster {
         let metadata =
             kafka.at(&["metadataVersion"]).or(node.at(&["status", "kafkaMetadataVersion"]));
         if let Some(version) = metadata {
-            let minor = |node: &Node| Version::of(&node.stated()).map(|it| (it.0, it.1));
-            if kafka.at(&["version"]).and_then(minor).is_some_and(|own| Some(own) < minor(version))
-            {
+            let without_patch = |node: &Node| {
+                Version::of(&node.stated()).map(|Version(major, minor, ..)| (major, minor))
+            };
+            let release = kafka.at(&["version"]).and_then(without_patch);
+            if release.is_some() && release < without_patch(version) {
                 let why = "the operator refuses a metadata version above the release; lower it";
                 sources.doubt(Fact::Start, format!("{}: {why}", version.place));
             }

@@ -45,7 +45,8 @@ pub fn check_quorum(
 
     // Only the controller's own port opens before there is a quorum.
     let is_of_controller = |port: &str| {
-        port.contains("controller") || list.split(',').any(|it| it.ends_with(&format!(":{port}")))
+        let ending = format!(":{port}");
+        port.contains("controller") || list.split(',').any(|voter| voter.ends_with(&ending))
     };
     let is_ordered = set.text_at(&["spec", "podManagementPolicy"]) != Some("Parallel");
     for probe in container.list("readinessProbe").chain(container.list("startupProbe")) {

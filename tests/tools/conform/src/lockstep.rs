@@ -104,10 +104,12 @@ pub fn walk_paths(
 ) -> Result<Option<Difference>, AdapterError> {
     const PATHS_PER_TASK: usize = 4096;
 
-    let start = (system.initial().row(), cluster_for(system)?);
+    let (row, cluster) = (system.initial().row(), cluster_for(system)?);
     let walk = |paths: &[Indices]| {
+        // Neighbouring paths give the same inputs to brokers that are the same in every byte.
+        let start = (row.clone(), cluster.clone().with_memo(Arc::default()));
         let mut trail =
-            Trail { system: system.for_thread(), taken: Vec::new(), states: vec![start.clone()] };
+            Trail { system: system.for_thread(), taken: Vec::new(), states: vec![start] };
         let differing = paths.iter().filter_map(|path| trail.difference_on(path));
         let shortest = differing.min_by_key(Vec::len);
         progress(paths.len());

@@ -15,7 +15,7 @@ jobs:
   stages:
     name: ${{ matrix.stages }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 300
     strategy:
       fail-fast: false
       matrix:
@@ -24,7 +24,7 @@ jobs:
           - long
           - mutants
           - libraries benchmark
-          - advisories drivers packages tutorial
+          - rustdoc advisories drivers packages tutorial
           - counts
     steps:
       - uses: actions/checkout@v5

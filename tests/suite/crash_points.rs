@@ -1,7 +1,7 @@
 //! The real code recovers from a crash at any point of any stored trace.
 
 use klog_conform::crash_points::CrashPoints;
-use klog_support::{committed, is_conform};
+use klog_support::{committed, is_conform, sized};
 use klog_trace::Action;
 
 use crate::two_deletions::two_deletions;
@@ -30,7 +30,8 @@ fn a_crash_during_a_recovery_keeps_the_producer_state_of_deleted_records() {
 #[ignore = "slow"]
 fn every_crash_point_of_every_trace_recovers_to_what_the_model_knows() {
     let mut all = CrashPoints::default();
-    let traces: Vec<_> = committed().into_iter().filter(|named| is_conform(&named.trace)).collect();
+    let traces = committed().into_iter().filter(|named| is_conform(&named.trace));
+    let traces: Vec<_> = traces.step_by(sized(6, 1)).collect();
     for named in &traces {
         all.check(&named.trace).unwrap_or_else(|ended| panic!("{}: {ended}", named.name));
     }

@@ -12,7 +12,7 @@ use klog_search::{Limits, scenario};
 use stateright::Model as _;
 use tempfile::tempdir;
 
-use klog_support::{exit, run_in_shell, unwrapped};
+use klog_support::{exit, run_in_shell, sized, unwrapped};
 
 #[test]
 #[ignore = "slow"]
@@ -32,7 +32,7 @@ fn a_search_that_outgrows_the_address_space_is_bounded_by_memory() {
 #[cfg(target_os = "linux")]
 fn a_later_search_makes_do_with_the_address_space_that_is_left() {
     let search = "run --brokers 3 --records 2 --failures 3 --min-isr 2 --threads 2";
-    let ran = run_in_shell("check", "ulimit -v 1500000;", search);
+    let ran = run_in_shell("check", sized("ulimit -v 750000;", "ulimit -v 1500000;"), search);
     assert_eq!(ran.code, Some(exit::INCOMPLETE), "{}", ran.err);
 }
 

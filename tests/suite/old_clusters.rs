@@ -5,7 +5,7 @@ use klog_search::record::split_enabled;
 use klog_search::system::System;
 use klog_trace::{MetadataVersion, Trace};
 
-use klog_support::{exit, read, run, unwrapped};
+use klog_support::{exit, read, run, sized, unwrapped};
 
 /// Returns the exit code of `check run`, and its output on one line.
 fn check_run(flags: &str) -> (Option<i32>, String) {
@@ -48,7 +48,8 @@ fn only_the_former_rules_lose_a_last_copy_by_forgetting_a_start() {
                  --property one-copy-suffices";
     let (code, said) = check_run(&format!("{walks} --fault forgotten-epoch-start"));
     assert!(code == Some(exit::VIOLATION) && said.contains("although a copy survived"), "{said}");
-    assert_eq!(check_run(walks).0, Some(exit::INCOMPLETE));
+    let walks = walks.replace("200000", sized("20000", "200000"));
+    assert_eq!(check_run(&walks).0, Some(exit::INCOMPLETE));
 }
 
 #[test]

@@ -23,7 +23,7 @@ use klog_trace::{Acks, Action, ClusterView, Step, Trace};
 use serde_json::{Value, json};
 
 use crate::reassignment::walked_in_each;
-use klog_support::{exit, read, run, unwrapped};
+use klog_support::{exit, read, run, sized, unwrapped};
 
 fn trace(name: &str) -> Trace {
     Trace::parse(&read(name)).expect(name)
@@ -359,8 +359,8 @@ fn through_many_outages_one_copy_suffices_and_the_code_agrees() {
         step.action == Action::ElectByLogs && leader.is_some()
     };
     let mut elections = 0;
-    for trace in walked_in_each(systems, 100, 250) {
+    for trace in walked_in_each(systems, sized(10, 100), 250) {
         elections += trace.steps.iter().filter(elects).count();
     }
-    assert!(elections > 500, "{elections}");
+    assert!(elections > sized(50, 500), "{elections}");
 }

@@ -16,7 +16,7 @@ use klog_check::config::groups::{Flags, plan};
 use klog_check::config::input::{self, File};
 use tempfile::{TempDir, tempdir};
 
-use klog_support::{binary, files, read};
+use klog_support::{binary, files, read, sized};
 
 const MARK: &str = "tr0ub4dor";
 
@@ -427,7 +427,7 @@ fn reading(name: &str, text: &str) -> String {
 }
 
 /// Reads each place with every mistake and every damage. Returns a file's name and text for each
-/// different reading, since equal readings give equal reports.
+/// different reading, since equal readings give equal reports. By day it returns only some.
 fn configurations(trial: &mut Trial) -> Vec<(&'static str, String)> {
     let mut by_reading = BTreeMap::new();
     for (name, place) in PLACES {
@@ -439,7 +439,7 @@ fn configurations(trial: &mut Trial) -> Vec<(&'static str, String)> {
         }
     }
     println!("{} files have {} different readings", trial.runs, by_reading.len());
-    by_reading.into_values().collect()
+    by_reading.into_values().step_by(sized(8, 1)).collect()
 }
 
 #[test]

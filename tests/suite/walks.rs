@@ -16,6 +16,7 @@ use klog_search::record::{Purpose, record, start_of};
 use klog_search::system::state::{State, StateExt as _};
 use klog_search::system::{Outcome, System};
 use klog_search::walks::{wander, wander_on};
+use klog_support::sized;
 use klog_terminal::parallel::{parallel_map, threads};
 use klog_trace::ActionKind;
 use klog_trace::bounds::{Bounds, Clock, Elr, Interleaving, Metadata, Unclean};
@@ -284,8 +285,8 @@ fn replayed(
 #[ignore = "slow"]
 fn the_code_does_what_the_model_does_wherever_it_walks() {
     let Replayed { steps, diverged } =
-        replayed(&Protocol::klog(), all_bounds(), 200, StaleCheck::Once);
-    assert!(steps > 100_000, "{steps} steps");
+        replayed(&Protocol::klog(), all_bounds(), sized(10, 200), StaleCheck::Once);
+    assert!(steps > sized(5_000, 100_000), "{steps} steps");
     assert_eq!(diverged, 0);
 }
 
@@ -299,7 +300,7 @@ fn the_code_retries_as_the_model_does_after_deletions_in_a_long_log() {
     let script: Vec<Action> = (1..=7).map(|value| Action::Send { broker: 1, value }).collect();
 
     let mut retries = 0;
-    for seed in 0..1_000 {
+    for seed in 0..sized(100, 1_000) {
         let path = wander_on(&system, &script, seed, 150);
         let trace = recorded(&system, &path);
         if let Err(failure) = replay_on::<MemDisk>(&trace, StaleCheck::Once) {
@@ -309,15 +310,15 @@ fn the_code_retries_as_the_model_does_after_deletions_in_a_long_log() {
         let later = path.iter().skip_while(|step| !matches!(step, Action::DeleteRecords { .. }));
         retries += later.filter(|step| matches!(step, Action::Send { value: ..=7, .. })).count();
     }
-    assert!(retries > 500, "{retries}");
+    assert!(retries > sized(50, 500), "{retries}");
 }
 
 #[test]
 #[ignore = "slow"]
 fn an_old_controller_does_what_the_models_does() {
     let Replayed { steps, diverged } =
-        replayed(&Protocol::klog(), with_old_controllers(), 50, StaleCheck::Once);
-    assert!(steps > 25_000, "{steps} steps");
+        replayed(&Protocol::klog(), with_old_controllers(), sized(10, 50), StaleCheck::Once);
+    assert!(steps > sized(5_000, 25_000), "{steps} steps");
     assert_eq!(diverged, 0);
 }
 

@@ -15,7 +15,7 @@ use klog_trace::property::Property;
 use klog_trace::{Acks, Action, Connection, MetadataVersion, Trace};
 
 use crate::reassignment::{impossible_steps, replayed, walked_in_each};
-use klog_support::{read, run, unwrapped};
+use klog_support::{read, run, sized, unwrapped};
 
 #[test]
 fn the_logs_settle_a_dispute_unless_none_is_complete() {
@@ -140,7 +140,7 @@ fn every_edge_with_a_wrong_disk_and_one_record_agrees() {
     let failures = Bounds { crashes: 1, moves: 1, ..Bounds::NOTHING };
     let bounds = Bounds { records: 1, acks: vec![Acks::All], ..failures };
     let system = System::new(Protocol::klog(), Scope::from(bounds).with_wrong_disks(Some(1)));
-    let walked = lockstep::walk(&system, 1).expect("the code runs");
+    let walked = lockstep::walk_with_memo(&system, 1).expect("the code runs");
     assert!(walked.difference.is_none(), "{:?}", walked.difference);
     assert_eq!(walked.edges, 136_952);
 }
@@ -166,10 +166,10 @@ fn through_many_failures_and_a_wrong_disk_the_code_agrees() {
         systems.push(System::new(Protocol::klog(), Scope::from(bounds).with_wrong_disks(Some(1))));
     }
 
-    let steps = walked_in_each(systems, 200, 200).flat_map(|trace| trace.steps);
+    let steps = walked_in_each(systems, sized(20, 200), 200).flat_map(|trace| trace.steps);
     let objections = steps.filter(|step| matches!(step.action, Action::Object { .. })).count();
     println!("{objections} objections");
-    assert!(objections > 20, "{objections}");
+    assert!(objections > sized(2, 20), "{objections}");
 }
 
 /// After a rollback, `one-copy-suffices` excuses a last copy on a replica that is being added or

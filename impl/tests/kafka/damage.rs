@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
+use klog_support::sized;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 use serde_json::{Value, json};
 
@@ -14,7 +15,6 @@ use crate::files;
 use crate::injury::{Files, damage};
 use crate::java::{self, Kafka};
 
-const DAMAGES: usize = 1000;
 /// The log has 150 records, so a torn tail can begin on either side of this offset.
 const HIGH_WATERMARK: u64 = 130;
 
@@ -70,7 +70,8 @@ fn damage_in(partition: &Path, rng: &mut TestRng) -> String {
 fn damage_is_repaired_as_kafka_repairs_it_or_refused() {
     let mut kafka = Kafka::start("damage", java::LATEST);
     let [data, scratch] = ["data", "scratch"].map(|name| kafka.folder.join(name));
-    kafka.ask(&json!(["blank", data, DAMAGES]));
+    let damages = sized(150, 1000);
+    kafka.ask(&json!(["blank", data, damages]));
     fs::remove_file(data.join(".kafka_cleanshutdown")).unwrap();
     let sample = data.join("sample-0");
 
@@ -80,7 +81,7 @@ fn damage_is_repaired_as_kafka_repairs_it_or_refused() {
     // Give each partition a damaged copy of the sample, and note what klog recovers from it.
     let mut rng = TestRng::from_seed(RngAlgorithm::ChaCha, &[26; 32]);
     let mut cases = Vec::new();
-    for name in (0..DAMAGES).map(|number| format!("blank-{number}")) {
+    for name in (0..damages).map(|number| format!("blank-{number}")) {
         let partition = data.join(&name);
         files::adopt(&sample, &partition);
         let what = format!("{name}, {}", damage_in(&partition, &mut rng));
@@ -133,6 +134,6 @@ fn damage_is_repaired_as_kafka_repairs_it_or_refused() {
 
     println!("{outcomes:#?}");
     assert_eq!(failures.join("\n"), "");
-    // Each of the five acceptable outcomes must have occurred.
-    assert_eq!(outcomes.len(), 5);
+    // Each of the five acceptable outcomes must have occurred. A wrong offset or epoch is rare.
+    assert!(outcomes.len() >= sized(4, 5));
 }

@@ -19,6 +19,15 @@ pub fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the workspace")
 }
 
+/// Chooses how much a slow test tries: the first for `.ci/run --all`, the second for `.ci/run long`.
+pub fn sized<T>(by_day: T, at_night: T) -> T {
+    if env::var_os("NEXTEST_PROFILE").is_some_and(|name| name == "night") {
+        at_night
+    } else {
+        by_day
+    }
+}
+
 /// The environment variable that makes tests rewrite golden files instead of comparing them.
 pub const UPDATE: &str = "UPDATE_GOLDEN";
 

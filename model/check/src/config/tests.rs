@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use klog_model::{KAFKA, Protocol};
 use klog_search::{Limits, Observer, search_confined};
+use klog_support::sized;
 use klog_trace::property::Property::DataLoss;
 
 use super::allowance::Allowance;
@@ -431,7 +432,7 @@ fn the_progress_reaches_its_total_at_either_depth() {
 #[test]
 #[ignore = "slow"]
 fn the_answer_is_the_same_with_and_without_the_table() {
-    for protocol in ["0.10", "2.4", "3.5", "3.9", "4.1"] {
+    for &protocol in sized(&["4.1"][..], &["0.10", "2.4", "3.5", "3.9", "4.1"]) {
         for text in [
             "replicas=2",
             "replicas=3\nmin.insync.replicas=2",

@@ -9,7 +9,7 @@ use klog_check::{names, subject};
 use klog_search::report::{self, Report, WalkFigures};
 use klog_search::{Checks, Files, Limits};
 
-use klog_support::{exit, run, unwrapped};
+use klog_support::{exit, run, sized, unwrapped};
 
 const BEYOND_REACH: &str = "truncation_on_following: if leo > 4000 then hw else leo";
 
@@ -136,17 +136,11 @@ fn a_rule_without_a_fault_of_its_own_is_searched_in_the_scenario_of_its_example(
 
 #[test]
 #[ignore = "slow"]
-fn the_walks_of_a_sweep_show_their_progress() {
-    let rule = "--rule=drops_uncomparable_log: log_start <= 5";
-    let ran = run("check", &["run", rule, "--show-progress=json"]);
-    assert!(ran.err.lines().any(|line| line.starts_with("{\"walks\":")), "{}", ran.err);
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_pass_counts_the_searches_that_were_exhausted_and_cut_off() {
+fn a_pass_shows_the_progress_of_its_walks_and_counts_the_searches_that_were_cut_off() {
     let rule = "--rule=retried_members: if isr > 2 then now else made";
-    let ran = run("check", &["run", rule, "--max-states=1000", "--format=json"]);
+    let flags = ["run", rule, "--max-states=1000", "--format=json", "--show-progress=json"];
+    let ran = run("check", &flags);
+    assert!(ran.err.lines().any(|line| line.starts_with("{\"walks\":")), "{}", ran.err);
     let answer: serde_json::Value = serde_json::from_str(&ran.out).unwrap();
     let searches = &answer["walked"]["walks"]["searches"];
     assert!(searches["exhausted"] == 0 && searches["cut_off"].as_u64() > Some(1), "{searches}");
@@ -193,7 +187,10 @@ fn a_case_that_no_walk_reaches_is_vacuous_even_if_another_acts() {
     for (rule, facts) in [
         ("follower_hw: if leo > 99 then 0 else min(answered, leo)", "leo = 100"),
         ("follower_hw: if is_leader then 0 else min(answered, leo)", "is_leader = true"),
-    ] {
+    ]
+    .into_iter()
+    .take(sized(1, 2))
+    {
         let run = walked(rule, 2);
         assert!(figures(&run).acted > Some(0));
         let reason = subject::vacuity(&run).unwrap();
@@ -209,7 +206,10 @@ fn a_correct_rule_is_neither_violated_nor_vacuous() {
         ("is_retry: sequence < next", true),
         ("counts_for_hw: in_maximal", true),
         ("readable: min(hw, leo)", false),
-    ] {
+    ]
+    .into_iter()
+    .step_by(sized(3, 1))
+    {
         let run = walked(rule, 2);
         assert!(report::walks::is_fruitless(&run), "{rule}: {run:?}");
         let WalkFigures { acted, unmet, shared, .. } = figures(&run);

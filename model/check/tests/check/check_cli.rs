@@ -10,7 +10,7 @@ use klog_trace::property::Property;
 use klog_trace::witness::Witness;
 use serde_json::Value;
 
-use klog_support::{CommandResult, exit, files, golden, read, run};
+use klog_support::{CommandResult, UPDATE, exit, files, golden, read, run, sized};
 
 /// The arguments of a short search that finds a lost record.
 const LOSS: [&str; 5] = ["run", "--scenario", "one-crash", "--protocol", "kafka-0.10"];
@@ -362,8 +362,12 @@ fn the_standard_suite_passes_takes_every_action_and_keeps_its_counts() {
     // This search ends at its one goal. The whole scenario is too large without symmetry.
     let compared = compared.filter(|run| run["scenario"] != "stale-truncation");
     // The suite searches klog's scenarios up to symmetry, but a changed rule may have every state.
+    let has_every_state = sized(std::env::var_os(UPDATE).is_some(), true);
     let counted = compared.map(|run| match run["scenario"].as_str() {
         Some(name) if run["symmetry"] == true && run["failures"].is_null() => {
+            if !has_every_state {
+                return line(run);
+            }
             let base = if run["wrong_disks"].is_null() { "plain-isr" } else { "klog" };
             let args = ["run", "--scenario", name, "--protocol", base, "--no-symmetry"];
             // Only this engine counts the depth.
@@ -375,5 +379,15 @@ fn the_standard_suite_passes_takes_every_action_and_keeps_its_counts() {
         _ => line(run),
     });
     let lines: Vec<String> = [columns.join(",")].into_iter().chain(counted).collect();
-    golden("model/check/state-counts.csv", &(lines.join("\n") + "\n"));
+    let file = "model/check/state-counts.csv";
+    if has_every_state {
+        golden(file, &(lines.join("\n") + "\n"));
+    }
+    let known = read(file);
+    for line in lines {
+        assert!(
+            line.lines().all(|line| known.lines().any(|same| same == line)),
+            "{file} lacks {line}"
+        );
+    }
 }

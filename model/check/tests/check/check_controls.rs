@@ -5,7 +5,7 @@ use klog_model::fault::Fault;
 use klog_trace::bounds::Budget;
 use serde_json::Value;
 
-use klog_support::{CommandResult, exit, run, unwrapped};
+use klog_support::{CommandResult, exit, run, sized, unwrapped};
 
 fn check(line: &str) -> CommandResult {
     run("check", &line.split(' ').collect::<Vec<_>>())
@@ -90,8 +90,7 @@ fn a_pass_names_the_failures_that_were_tried() {
 
 #[test]
 #[ignore = "slow"]
-fn a_proof_passes_neither_a_loss_nor_rules_that_acknowledge_nothing() {
-    assert_says(&check("prove --fault KIP-101"), exit::VIOLATION, "LOSES a committed record");
+fn a_proof_passes_no_rules_that_acknowledge_nothing() {
     assert_says(&check("prove --rule admits:refuse"), exit::VACUOUS, "VACUOUS");
     assert_says(&check("prove --rule advanced_hw:hw"), exit::NOT_PROVED, "No write succeeds");
     assert_says(&check("prove --tie wrong-disk"), exit::BAD_INPUT, "the proof has no wrong disks");
@@ -101,7 +100,8 @@ fn a_proof_passes_neither_a_loss_nor_rules_that_acknowledge_nothing() {
 #[test]
 #[ignore = "slow"]
 fn every_fault_meets_failures_whichever_size_is_given() {
-    for fault in Fault::ALL.iter().filter(|fault| fault.info().caught.hit().is_some()) {
+    let faults = Fault::ALL.iter().filter(|fault| fault.info().caught.hit().is_some());
+    for fault in faults.step_by(sized(30, 1)) {
         for (size, value) in [("brokers", 3), ("records", 1), ("min-isr", 2)] {
             let line = format!("run --fault {} --{size} {value}", fault.info().name);
             let document = document(&format!("{line} --max-states 400 --threads 1"));

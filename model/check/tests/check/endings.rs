@@ -20,7 +20,7 @@ use levelwise::walks::Random;
 use tempfile::TempDir;
 
 use crate::explorer::{address, between};
-use klog_support::Explorer;
+use klog_support::{Explorer, sized};
 use klog_support::{read, root, run, unwrapped};
 
 const LOSS_BY_WRONG_DISK: &str = "traces/diverge/trust-own-disk.jsonl";
@@ -126,8 +126,10 @@ fn folder_entries(folder: &Path) -> Vec<PathBuf> {
     paths
 }
 
+/// Returns every stored trace at night, and one in twenty by day.
 fn current_traces() -> Vec<PathBuf> {
-    traces_in(&folder_entries(&root().join("traces")), 800)
+    let traces = traces_in(&folder_entries(&root().join("traces")), 800);
+    traces.into_iter().step_by(sized(20, 1)).collect()
 }
 
 fn traces_in(folders: &[PathBuf], at_least: usize) -> Vec<PathBuf> {

@@ -10,6 +10,7 @@ use klog_check::explorer::models::{ModelSide, Models};
 use klog_check::explorer::navigator::{CachingNavigator, Navigator as _};
 use klog_check::explorer::query::{PageState, Query};
 use klog_show::scene::Scene;
+use klog_support::sized;
 use klog_trace::{Action, World as _};
 
 /// More steps than the cluster takes to settle after a failure.
@@ -92,7 +93,9 @@ impl Game {
 #[ignore = "slow"]
 fn any_broker_can_fail_at_any_moment_and_the_writes_go_on() {
     let mut game = Game::new("klog");
-    for (steps, broker) in (0..25).flat_map(|steps| (1..=3).map(move |broker| (steps, broker))) {
+    for (steps, broker) in
+        (0..25).step_by(sized(5, 1)).flat_map(|steps| (1..=3).map(move |broker| (steps, broker)))
+    {
         // `None` stands for a pause, which is an obstacle and not a step of the model.
         for failure in
             [None, Some(Action::Crash { broker }), Some(Action::PowerLoss { broker, keep: 0 })]

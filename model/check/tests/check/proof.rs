@@ -136,7 +136,11 @@ fn a_changed_rule_is_proved_loses_or_is_not_proved() {
         exit::OK,
         &["PROVED for any"],
     );
-    assert_answers(&["--fault", "KIP-101"], exit::VIOLATION, &["LOSES", "become_follower breaks"]);
+    assert_answers(
+        &["--fault", "KIP-101"],
+        exit::VIOLATION,
+        &["LOSES a committed record", "become_follower breaks"],
+    );
     assert_answers(
         &["--rule", "may_lead: is_active"],
         exit::VIOLATION,
@@ -151,12 +155,17 @@ fn a_changed_rule_is_proved_loses_or_is_not_proved() {
 
 #[test]
 #[ignore = "needs a solver"]
-fn the_proof_names_kafkas_gaps_and_holds_with_their_fixes() {
+fn the_proof_names_kafkas_gaps() {
     assert_answers(
         &["--protocol", "kafka-4.x"],
         exit::VIOLATION,
         &["- X1 (", "- X2 (", "- X6 (", "- X7 ("],
     );
+}
+
+#[test]
+#[ignore = "needs a solver"]
+fn the_proof_holds_with_the_fixes_of_kafkas_gaps() {
     let verdicts =
         ["exhausted in re-elected", "proved X3", "proved X4", "proved X7", "start refuted"];
     assert_answers(&["--fixes"], exit::OK, &verdicts);

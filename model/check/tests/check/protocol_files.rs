@@ -83,7 +83,7 @@ fn assert_answer(arguments: &str, answer: &str) {
 
 #[test]
 #[ignore = "slow"]
-fn four_public_questions_have_their_answers() {
+fn two_harmless_proposals_from_public_trackers_pass() {
     // KAFKA-19996: below min ISR, only a follower that is caught up may join.
     assert_answer(
         "--rule 'joins: leo >= hw and leo >= epoch_start and eligible \
@@ -96,6 +96,11 @@ fn four_public_questions_have_their_answers() {
          and (target > isr or target >= min_isr)'",
         "Exhausted: 41 scenarios",
     );
+}
+
+#[test]
+#[ignore = "slow"]
+fn two_bugs_from_public_trackers_are_found() {
     // Fluss 673 and 674: a follower truncates to its HW, which is its log end.
     assert_answer(
         "--fault truncate-to-hw --rule 'follower_hw: leo' --property acknowledged-survives",

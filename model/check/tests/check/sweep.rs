@@ -9,7 +9,7 @@ use klog_search::{Checks, Files, Goal, Limits};
 use serde_json::Value;
 use tempfile::tempdir;
 
-use klog_support::{exit, run, run_in, unwrapped};
+use klog_support::{exit, run, run_in, sized, unwrapped};
 
 fn sweep(faults: &[Fault]) -> Sweep {
     Sweep {
@@ -136,7 +136,7 @@ fn a_harmless_rule_exhausts_every_scenario() {
 #[test]
 #[ignore = "slow"]
 fn every_fault_that_the_suite_catches_is_caught_by_a_sweep() {
-    for &fault in Fault::ALL {
+    for &fault in Fault::ALL.iter().step_by(sized(10, 1)) {
         let caught = fault.info().caught;
         let Some((goal, _)) = caught.hit() else { continue };
         let (property, _) = goal.row();

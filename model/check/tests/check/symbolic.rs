@@ -13,7 +13,7 @@ use klog_search::report::{self, Report};
 use klog_search::{DISAGREEMENT, Files, Limits, scenario};
 use serde_json::Value;
 
-use klog_support::{exit, run};
+use klog_support::{exit, run, sized};
 
 /// A search that is far too large to finish in a test.
 const ENDLESS: &str = "--brokers 3 --records 3 --failures 4 --engine symbolic";
@@ -96,10 +96,13 @@ fn a_limit_bounds_the_search() {
 fn a_large_search_becomes_symbolic_by_itself() {
     let flags = "--brokers 3 --records 1 --failures 2 --min-isr 2 --acks all";
     let chosen = searches(flags, exit::LOSS_OUTSIDE_GUARANTEE);
-    let explicit = searches(&format!("{flags} --engine levelwise"), exit::LOSS_OUTSIDE_GUARANTEE);
     // The command makes several searches, and only the first is large enough.
     assert!(chosen[0]["symbolic"] == true && chosen[1]["symbolic"] == false);
-    assert!(chosen.iter().map(results).eq(explicit.iter().map(results)));
+    if sized(false, true) {
+        let explicit =
+            searches(&format!("{flags} --engine levelwise"), exit::LOSS_OUTSIDE_GUARANTEE);
+        assert!(chosen.iter().map(results).eq(explicit.iter().map(results)));
+    }
 }
 
 /// Searches symbolically under a rule that panics the first `times` that a follower gets a high

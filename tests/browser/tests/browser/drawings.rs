@@ -3,6 +3,7 @@
 use std::fs;
 
 use klog_show::export::html::write;
+use klog_support::sized;
 use klog_trace::Trace;
 use serde_json::json;
 
@@ -37,7 +38,9 @@ fn nothing_leaves_its_border_and_no_text_covers_another() {
     let mut drawings = 0;
     let of_folder = |name| fs::read_dir(root.join("traces").join(name)).expect("traces");
     let files = ["conform", "core", "diverge", "kafka"].into_iter().flat_map(of_folder);
-    let paths: Vec<_> = files.map(|file| file.expect("a name").path()).collect();
+    let mut paths: Vec<_> = files.map(|file| file.expect("a name").path()).collect();
+    paths.sort();
+    let paths: Vec<_> = paths.into_iter().step_by(sized(40, 1)).collect();
     for some in paths.chunks(20) {
         // Put the exported pages of these traces into one file. Without the script that plays
         // them, every frame can be shown at once.
@@ -54,7 +57,7 @@ fn nothing_leaves_its_border_and_no_text_covers_another() {
         drawings +=
             chromium.eval("document.querySelectorAll('.lanes').length").as_u64().unwrap_or(0);
     }
-    assert!(drawings > 3000, "{drawings} drawings");
+    assert!(drawings > sized(75, 3000), "{drawings} drawings");
 }
 
 /// The figure follows the system's colour scheme, but the page around it may not. Without its own

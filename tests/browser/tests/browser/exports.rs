@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 
 use klog_harness::files;
 use klog_show::export::{Format, export};
+use klog_support::sized;
 use klog_trace::Trace;
 use serde_json::{Value, json};
 
@@ -19,7 +20,7 @@ fn exports(format: &str) -> Vec<(String, Trace, String)> {
     let format = Format::by_name(format).expect("a format");
     let paths = files::committed(&target()).expect("traces are committed");
     let read = |path: &PathBuf| (path.display().to_string(), files::read(path).expect("a trace"));
-    let mut traces: Vec<(String, Trace)> = paths.iter().map(read).collect();
+    let mut traces: Vec<(String, Trace)> = paths.iter().step_by(sized(10, 1)).map(read).collect();
     let (_, first) = &traces[0];
     let mut hostile = first.clone();
     hostile.header.protocol = "own:\"#;&lt;--\\ [[x]] </b> **\n%%{end}\r é".into();

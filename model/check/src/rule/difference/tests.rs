@@ -6,6 +6,7 @@ use std::sync::Mutex;
 use klog_model::rules::Knowledge;
 use klog_search::Limits;
 use klog_search::walks::{SOME_WRONG_DISKS, Sizes, Walks};
+use klog_support::sized;
 use levelwise::walks::Random;
 
 use super::*;
@@ -169,7 +170,7 @@ fn broken_laws(protocol: Protocol, count: u64) -> BTreeSet<String> {
 #[test]
 #[ignore = "slow"]
 fn the_unchanged_rules_obey_every_law_and_a_fault_does_not() {
-    assert_eq!(broken_laws(Protocol::plain(), 20_000), BTreeSet::new());
+    assert_eq!(broken_laws(Protocol::plain(), sized(2_000, 20_000)), BTreeSet::new());
 
     let past_the_end = names::protocol("klog+(follower_hw: answered + 1)").unwrap();
     let broken = broken_laws(past_the_end, 500);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::ops::Range;
 
+use klog_support::sized;
 use serde_json::Value;
 
 use super::deployment::{Deployment, FORMATS, Files, Format, MIN_ISR, REPLICAS, UNCLEAN, answer};
@@ -207,7 +208,8 @@ fn a_file_as_people_save_it_gets_the_answer_of_a_clean_one() {
         },
     ];
     for format in FORMATS {
-        for files in [Deployment::safe(format).files(), Deployment::random(format, 0).files()] {
+        let deployments = [Deployment::safe(format), Deployment::random(format, 0)];
+        for files in deployments.iter().take(sized(1, 2)).map(Deployment::files) {
             let clean = answer(&files);
             for (number, way) in ways.iter().enumerate() {
                 let saved = files.iter().map(|(name, text)| (name.clone(), way(text))).collect();

@@ -11,7 +11,7 @@ use klog_trace::{Acks, Action, Step, Trace, check_header};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use klog_support::{NamedTrace, committed, conforming, exit};
+use klog_support::{NamedTrace, committed, conforming, exit, sized};
 
 /// Returns corrupted copies of `value`, each with a single change.
 fn corruptions<T: Serialize + DeserializeOwned + PartialEq>(value: &T) -> Vec<T> {
@@ -47,9 +47,10 @@ fn each_is_refused(named: &NamedTrace, change: impl Fn(&Step) -> Vec<Step>) -> u
     tried
 }
 
-/// Runs [`each_is_refused`] on every conforming trace, and checks that some step was changed.
+/// Runs [`each_is_refused`] on conforming traces, and checks that some step was changed.
 fn over_all_traces(change: impl Fn(&Step) -> Vec<Step>) {
-    let tried: usize = conforming().map(|named| each_is_refused(&named, &change)).sum();
+    let traces = conforming().step_by(sized(6, 1));
+    let tried: usize = traces.map(|named| each_is_refused(&named, &change)).sum();
     assert!(tried > 0, "nothing was changed");
 }
 
@@ -156,7 +157,7 @@ fn a_broker_message_answer_or_promise_too_few_or_too_many_is_refused() {
 #[ignore = "slow"]
 fn a_trace_that_names_what_is_not_there_is_refused_and_nothing_panics() {
     let mut refused = 0;
-    for NamedTrace { name, trace } in conforming().step_by(7) {
+    for NamedTrace { name, trace } in conforming().step_by(sized(49, 7)) {
         let starts = corruptions(&trace.start);
         let starts = starts.into_iter().map(|start| Trace { start, ..trace.clone() });
         let steps = (0..trace.steps.len()).flat_map(|index| {

@@ -12,7 +12,9 @@ use klog_drill::forecast::{Prediction, predict};
 use serde_json::{Value, json};
 use tempfile::{TempDir, tempdir};
 
-use klog_support::{CommandResult, binary, exit, golden, installed, root, run, run_in, unwrapped};
+use klog_support::{
+    CommandResult, binary, exit, golden, installed, root, run, run_in, sized, unwrapped,
+};
 
 // ---- The search ----
 
@@ -470,5 +472,5 @@ fn a_loss_takes_two_reads_and_a_dead_cluster_has_its_own_result() {
 #[test]
 #[ignore = "slow"]
 fn a_slow_system_that_loses_nothing_is_never_blamed() {
-    assert_kept(&outcomes_of_mock("sound", 500));
+    assert_kept(&outcomes_of_mock("sound", sized(40, 500)));
 }

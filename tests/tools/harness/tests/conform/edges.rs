@@ -1,7 +1,6 @@
 //! Whole state graphs on the real code: `conform edges` and the core set.
 
 use std::fs;
-use std::sync::LazyLock;
 
 use klog_conform::script::{TraceBuilder, with_fingerprint};
 use klog_harness::files;
@@ -13,7 +12,7 @@ use klog_trace::{Expect, Trace};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use klog_support::{committed, exit, root, run};
+use klog_support::{committed, exit, root, run, sized};
 
 /// The scenarios in the headers of the covering traces, and of the walks of klog as it ships.
 const NAME: &str = "core";
@@ -26,7 +25,7 @@ fn count(value: &Value) -> u64 {
 #[test]
 #[ignore = "slow"]
 fn every_edge_of_the_usual_scenarios_agrees() {
-    let (document, executions) = &*USUAL;
+    let (document, executions) = run_edges(&[]);
     let runs = document["runs"].as_array().expect("a list");
     assert!(runs.len() >= 6, "{} scenarios", runs.len());
     let mut total_edges = 0;
@@ -42,14 +41,11 @@ fn every_edge_of_the_usual_scenarios_agrees() {
         let states = count(&run["model_states"]);
         assert_eq!(count(&run["core_states"]), states, "the code goes by more than is seen: {run}");
         let products = count(&run["product_states"]);
-        assert!(products >= states && *executions >= edges, "{run}");
+        assert!(products >= states && executions >= edges, "{run}");
         total_edges += edges;
     }
     assert!(total_edges >= 1_000_000, "{total_edges} edges");
 }
-
-/// The result for the default scenarios, which two tests share.
-static USUAL: LazyLock<(Value, Vec<u64>)> = LazyLock::new(|| run_edges(&[]));
 
 /// Runs `conform edges`. Returns its JSON without measurements, and how often each run executed the
 /// real code.
@@ -73,15 +69,17 @@ fn run_edges(args: &[&str]) -> (Value, Vec<u64>) {
 #[test]
 #[ignore = "slow"]
 fn a_memo_changes_nothing_but_how_often_brokers_run() {
-    let (plain, plain_executions) = USUAL.clone();
-    let (memoized, memoized_executions) = run_edges(&["--memo"]);
+    let scenario: &[&str] = sized(&["--scenario", "fast-failover"], &[]);
+    let (plain, plain_executions) = run_edges(scenario);
+    let (memoized, memoized_executions) = run_edges(&[scenario, &["--memo"]].concat());
     assert_eq!(plain, memoized);
     assert!(
         plain_executions.iter().zip(&memoized_executions).all(|(without, with)| with < without),
         "{plain_executions:?} {memoized_executions:?}"
     );
-    let alone = run_edges(&["--memo", "--threads", "1", "--scenario", "min-isr"]);
-    assert_eq!(alone, run_edges(&["--memo", "--threads", "3", "--scenario", "min-isr"]));
+    let scenario = sized("fast-failover", "min-isr");
+    let on = |threads| run_edges(&["--memo", "--threads", threads, "--scenario", scenario]);
+    assert_eq!(on("1"), on("3"));
 }
 
 #[test]

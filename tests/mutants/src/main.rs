@@ -1,5 +1,6 @@
 //! `cargo planted ARGUMENTS`: runs Cargo in a copy of the checkout that has all mutants.
 
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
@@ -23,20 +24,28 @@ fn run() -> Result<ExitCode, Box<dyn Error>> {
     copy_checkout(root, &copy)?;
     plant(&copy)?;
 
+    // Some build scripts would run again because of the variables that describe this package.
+    let is_inherited = |name: &str| {
+        !name.starts_with("CARGO_PKG_") && !name.starts_with("CARGO_MANIFEST_") && name != "OUT_DIR"
+    };
     let mut cargo = Command::new(env!("CARGO"));
+    cargo
+        .env_clear()
+        .envs(env::vars_os().filter(|(name, _)| is_inherited(&name.to_string_lossy())));
     cargo.args(env::args_os().skip(1)).current_dir(copy).env("CARGO_TARGET_DIR", target);
     Ok(if cargo.status()?.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// The copies keep the times of their files, so that Cargo builds only what has changed.
+/// The copies keep the times of their files and folders, so that Cargo builds only what has changed.
 fn copy_checkout(root: &Path, copy: &Path) -> Result<(), Box<dyn Error>> {
     if copy.exists() {
         fs::remove_dir_all(copy)?;
     }
     let mut git = Command::new("git");
     let listed = git.current_dir(root).args(["ls-files", "-z", "-co", "--exclude-standard"]);
+    let names = String::from_utf8(listed.output()?.stdout)?;
 
-    for name in String::from_utf8(listed.output()?.stdout)?.split_terminator('\0') {
+    for name in names.split_terminator('\0') {
         let (from, to) = (root.join(name), copy.join(name));
         fs::create_dir_all(to.parent().ok_or("no folder")?)?;
         if from.is_symlink() {
@@ -44,6 +53,13 @@ fn copy_checkout(root: &Path, copy: &Path) -> Result<(), Box<dyn Error>> {
         } else if from.exists() {
             fs::copy(&from, &to)?;
             File::open(to)?.set_modified(from.metadata()?.modified()?)?;
+        }
+    }
+
+    let folders = names.split_terminator('\0').flat_map(|name| Path::new(name).ancestors().skip(1));
+    for folder in folders.collect::<BTreeSet<_>>() {
+        if let Ok(original) = root.join(folder).metadata() {
+            File::open(copy.join(folder))?.set_modified(original.modified()?)?;
         }
     }
     Ok(())

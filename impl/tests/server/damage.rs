@@ -183,7 +183,8 @@ fn a_reassignment_keeps_the_last_good_copy_until_the_damage_is_repaired() {
         let sound = fs::read(&path).unwrap();
         flip(&path, position);
 
-        let (via, id) = (&brokers[leader], follower + 1);
+        let via = &brokers[leader];
+        let id = follower + 1;
         run(via, &format!("topic reassign orders --partition 0 --replicas {id}"));
         await_partition(via, &json!({"replicas": [id], "leader": id}));
         assert_eq!(fs::read(&path).unwrap(), sound);

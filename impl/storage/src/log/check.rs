@@ -65,7 +65,8 @@ impl<D: Disk> Log<D> {
         offsets: Range<Offset>,
         max_bytes: u64,
     ) -> Result<Range<Offset>, LogError> {
-        let (from, end) = (offsets.start.max(self.start), offsets.end.min(self.leo));
+        let from = offsets.start.max(self.start);
+        let end = offsets.end.min(self.leo);
         if from >= end {
             return Ok(end..end);
         }

@@ -37,5 +37,7 @@ fn every_crash_point_of_every_trace_recovers_to_what_the_model_knows() {
     }
     let all = all.counts();
     println!("{} traces: {all:?}", traces.len());
-    assert!(all.moments > 5_000 && all.recoveries > 20_000 && all.nested > 10_000, "{all:?}");
+    assert!(all.moments > sized(3_000, 30_000), "{all:?}");
+    assert!(all.recoveries > 20_000 && all.nested > 10_000, "{all:?}");
+    assert!(all.excused <= 188, "a new excuse needs a reason: {all:?}");
 }

@@ -29,14 +29,13 @@ fn run() -> Result<ExitCode, Box<dyn Error>> {
         !name.starts_with("CARGO_PKG_") && !name.starts_with("CARGO_MANIFEST_") && name != "OUT_DIR"
     };
     let mut cargo = Command::new(env!("CARGO"));
-    cargo
-        .env_clear()
-        .envs(env::vars_os().filter(|(name, _)| is_inherited(&name.to_string_lossy())));
+    let inherited = env::vars_os().filter(|(name, _)| is_inherited(&name.to_string_lossy()));
+    cargo.env_clear().envs(inherited);
     cargo.args(env::args_os().skip(1)).current_dir(copy).env("CARGO_TARGET_DIR", target);
     Ok(if cargo.status()?.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// The copies keep the times of their files and folders, so that Cargo builds only what has changed.
+/// The copies keep the times of their files and folders, so that Cargo builds only what is new.
 fn copy_checkout(root: &Path, copy: &Path) -> Result<(), Box<dyn Error>> {
     if copy.exists() {
         fs::remove_dir_all(copy)?;

@@ -19,7 +19,7 @@ pub fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the workspace")
 }
 
-/// Chooses how much a slow test tries: the first for `.ci/run --all`, the second for `.ci/run long`.
+/// Chooses how much a slow test tries. `.ci/run long` gets the second size.
 pub fn sized<T>(by_day: T, at_night: T) -> T {
     if env::var_os("NEXTEST_PROFILE").is_some_and(|name| name == "night") {
         at_night

@@ -32,11 +32,16 @@ fn build(name: &str) -> PathBuf {
     }
 
     let mut command = cargo("build");
-    command.args([if is_program { "--bin" } else { "--example" }, name, "--message-format=json"]);
+    // For one program alone, Cargo would build the macros again, and all that uses them.
+    command.args(["--bins", "--message-format=json"]);
+    if !is_program {
+        command.args(["--example", name]);
+    }
     let built = CommandResult::from(command.output().expect("Cargo starts"));
 
     let messages = built.out.lines().flat_map(serde_json::from_str::<Value>);
-    let path = messages.rev().find_map(|message| Some(message["executable"].as_str()?.into()));
+    let mut targets = messages.filter(|message| message["target"]["name"] == name);
+    let path = targets.find_map(|message| Some(message["executable"].as_str()?.into()));
     path.unwrap_or_else(|| panic!("{name} is not built: {}", built.err))
 }
 

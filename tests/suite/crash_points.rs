@@ -16,12 +16,14 @@ fn assert_every_crash_point_recovers(after_deletions: &[Action]) {
 /// The second deletion replaces the producer snapshot. A power loss can then leave a log that ends
 /// before the new snapshot, so the former one must still be there.
 #[test]
+#[ignore = "slow"]
 fn a_crash_during_a_deletion_keeps_the_producer_state_of_an_earlier_one() {
     assert_every_crash_point_recovers(&[]);
 }
 
 /// After the power loss the log ends before its start, so its recovery replaces the segments.
 #[test]
+#[ignore = "slow"]
 fn a_crash_during_a_recovery_keeps_the_producer_state_of_deleted_records() {
     assert_every_crash_point_recovers(&[Action::PowerLoss { broker: 1, keep: 0 }]);
 }

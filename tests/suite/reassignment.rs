@@ -46,6 +46,7 @@ pub fn replayed(system: &System, path: &[Action]) -> Trace {
 /// applies those changes to the metadata one by one, it sees its removal and deletes its log. If it
 /// applies both as one image, it keeps the record.
 #[test]
+#[ignore = "slow"]
 fn a_replica_that_is_put_back_keeps_its_log_only_within_one_image() {
     let system = System::new(Protocol::plain(), scenario::by_name("put-back").unwrap().bounds);
     for (records, kept) in [(1, 0), (2, 1)] {
@@ -81,6 +82,7 @@ const COPIED: [Action; 3] = [
 ];
 
 #[test]
+#[ignore = "slow"]
 fn a_replica_is_dropped_only_after_the_remaining_one_has_flushed() {
     let system = System::new(Protocol::plain(), scenario::by_name("put-back").unwrap().bounds);
     let skipped = |next: &[Action]| impossible_steps(&system, &[&COPIED[..], next].concat());

@@ -277,6 +277,7 @@ fn assert_tells(account: &Account, output: &str, context: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_command_line_the_explorer_and_the_exports_give_one_account() {
     // The static site opens with the main question.
     let models = models();

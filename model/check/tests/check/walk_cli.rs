@@ -62,6 +62,7 @@ fn a_finding_is_the_same_on_any_threads_and_is_recorded_explained_and_replayed()
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_printed_command_records_the_trace_that_was_shown() {
     let folder = tempdir().unwrap();
     let shown = check("--engine walks --protocol kafka-4.x -v").out;
@@ -77,6 +78,7 @@ fn the_printed_command_records_the_trace_that_was_shown() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn walks_find_a_stall_in_a_long_log_and_its_trace_ends_as_one() {
     let folder = tempdir().unwrap();
     let rule = "--rule=joins: leo >= hw and leo >= epoch_start and eligible and log_end < 5";

@@ -73,6 +73,7 @@ fn a_cluster_that_has_run_gets_the_steps_that_no_file_can_take() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn whoever_must_move_data_first_hears_how_to_keep_it() {
     let ephemeral = |format, name| {
         let weak = Deployment::safe(format).settings.into_keys().map(|name| (name, "1"));

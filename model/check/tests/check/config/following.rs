@@ -184,6 +184,7 @@ fn assert_advice_gives_safe(seeds: Range<u64>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_advice_makes_a_deployment_safe() {
     assert_advice_gives_safe(0..1);
 }

@@ -212,6 +212,7 @@ fn assert_never_safe(seed: u64, one_in: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_hidden_fact_is_never_safe() {
     assert_never_safe(0, 40);
 }

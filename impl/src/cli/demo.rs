@@ -149,7 +149,7 @@ mod tests {
 
     const DEFAULTS: Settings = Settings { rounds: 4, min_isr: 2, now_ms: 1_700_000_000_000 };
 
-    /// `UPDATE_GOLDEN=1 cargo test -p klog demo` rewrites the golden files.
+    /// `UPDATE_GOLDEN=1 cargo test --lib demo` rewrites the golden files.
     fn golden(name: &str, text: &str) {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(name);
         if std::env::var_os("UPDATE_GOLDEN").is_some_and(|value| value == "1") {

@@ -28,6 +28,12 @@ fn slow_config() {
 
 #[test]
 #[ignore = "slow"]
+fn slow_gate() {
+    run("slow/gate");
+}
+
+#[test]
+#[ignore = "slow"]
 fn slow_searches() {
     run("slow/searches");
 }

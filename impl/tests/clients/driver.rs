@@ -17,7 +17,7 @@
 //! A driver's consumer is in a group with the topic's name, and commits what it has read. If
 //! `KLOG_CA` names the certificate of a CA, the client logs in over TLS as `app`.
 
-use std::fs;
+use std::fs::{self, File};
 use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -155,6 +155,11 @@ pub fn python(script: &str) -> Command {
 /// these `versions`.
 fn installed(name: &str, versions: &str, install: impl Fn(&Path)) -> PathBuf {
     let folder = kafka::build_dir().with_file_name("clients").join(name);
+    // Tests run in several processes at once.
+    fs::create_dir_all(&folder).unwrap();
+    let lock = File::create(folder.with_extension("lock")).unwrap();
+    lock.lock().unwrap();
+
     if fs::read_to_string(folder.join("versions")).ok().as_deref() != Some(versions) {
         let _ = fs::remove_dir_all(&folder);
         fs::create_dir_all(&folder).unwrap();

@@ -1,5 +1,6 @@
 //! The npm and PyPI packages that only these tests need, fetched once into `target/`.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
@@ -12,6 +13,7 @@ fn fetch(package: &str, command: &mut Command) {
 
 /// Reads a file from an npm package.
 pub fn from_npm(target: &Path, name: &str, version: &str, file: &str) -> String {
+    let _lock = lock(target, name);
     let packed = format!("{name}-{version}.tgz");
     let package = format!("{name}@{version}");
     let mut npm = Command::new("npm");
@@ -30,6 +32,7 @@ pub fn from_npm(target: &Path, name: &str, version: &str, file: &str) -> String 
 
 /// Returns a Python interpreter with this PyPI package installed.
 pub fn from_pypi(target: &Path, name: &str, version: &str) -> PathBuf {
+    let _lock = lock(target, name);
     let folder = target.join(format!("{name}-{version}"));
     let python = folder.join("bin/python");
     let mut import = Command::new(&python);
@@ -44,4 +47,11 @@ pub fn from_pypi(target: &Path, name: &str, version: &str) -> PathBuf {
     let mut pip = Command::new(&python);
     fetch(&package, pip.args(["-m", "pip", "install", &package]));
     python
+}
+
+/// Keeps the tests in other processes from this package, until the file is dropped.
+fn lock(target: &Path, name: &str) -> File {
+    let file = File::create(target.join(format!("{name}.lock"))).expect("a file");
+    file.lock().expect("a lock");
+    file
 }

@@ -57,7 +57,8 @@ impl Session {
             let file = files.next()?.ok()?;
             // A browser writes under a temporary name, and may create an empty file beside it.
             let name = file.file_name().into_string().ok()?;
-            let is_temporary = name.starts_with('.') || name.contains(".crdownload");
+            let is_temporary = name.starts_with('.')
+                || [".crdownload", ".part"].iter().any(|end| name.contains(end));
             let is_whole =
                 !is_temporary && files.next().is_none() && file.metadata().ok()?.len() > 0;
             is_whole.then(|| file.path())

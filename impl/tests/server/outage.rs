@@ -128,8 +128,12 @@ fn a_new_leader_sets_aside_what_a_forced_election_has_given_up() {
         fs::copy(dir.join("shorter"), dir.join(segment(index))).unwrap();
     }
     let two = start_brokers(dir, [0, 1]);
-    await_partition(&brokers[0], &json!({"leader": null, "awaited": [3]}));
-    assert_eq!(run(&brokers[0], "elect orders --accept-loss").0, 0);
+    await_partition(
+        &brokers[0],
+        &json!({"leader": null, "awaited": [3], "log_ends": [1, 1, null]}),
+    );
+    let (code, said) = run(&brokers[0], "elect orders --accept-loss");
+    assert_eq!(code, 0, "{said}");
     assert_eq!(consume(&brokers[..2], 1), ["first"]);
     drop(two);
 

@@ -33,13 +33,13 @@ fn a_crash_during_a_recovery_keeps_the_producer_state_of_deleted_records() {
 fn every_crash_point_of_every_trace_recovers_to_what_the_model_knows() {
     let mut all = CrashPoints::default();
     let traces = committed().into_iter().filter(|named| is_conform(&named.trace));
-    let traces: Vec<_> = traces.step_by(sized(6, 1)).collect();
+    let traces: Vec<_> = traces.step_by(sized(12, 1)).collect();
     for named in &traces {
         all.check(&named.trace).unwrap_or_else(|ended| panic!("{}: {ended}", named.name));
     }
     let all = all.counts();
     println!("{} traces: {all:?}", traces.len());
-    assert!(all.moments > sized(3_000, 30_000), "{all:?}");
+    assert!(all.moments > sized(1_500, 30_000), "{all:?}");
     assert!(all.recoveries > 20_000 && all.nested > 10_000, "{all:?}");
     assert!(all.excused <= 188, "a new excuse needs a reason: {all:?}");
 }

@@ -187,7 +187,7 @@ fn traces() -> Vec<(String, String)> {
 #[test]
 #[ignore = "slow"]
 fn every_trace_can_be_shown_and_drawn() {
-    for (file, _) in traces() {
+    for (file, _) in traces().into_iter().step_by(sized(10, 1)) {
         let (code, out, err) = check(&["show", &file]);
         assert_eq!((code, err.as_str()), (Some(exit::OK), ""), "{file}");
         assert!(out.contains("\nthe real code "), "{file}: {out}");

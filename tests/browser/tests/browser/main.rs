@@ -20,7 +20,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use klog_support::{binary, root};
+use klog_support::{binary, root, sized};
 use serde_json::{Value, json};
 
 use chromium::Chromium;
@@ -202,7 +202,7 @@ fn tab_reaches_every_control_with_a_visible_focus() {
 fn axe_finds_nothing_serious() {
     let explorer = Explorer::start();
     let mut chromium = explorer.story();
-    for scheme in ["light", "dark"] {
+    for &scheme in sized(&["dark"][..], &["light", "dark"]) {
         for page in [
             String::new(),
             "config?replication.factor=1".to_owned(),

@@ -1,5 +1,6 @@
 //! The walks, the regressions, the simulator and the drills notice the bugs of whole brokers.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use klog_check::prove::KLOG;
@@ -38,8 +39,8 @@ fn a_bug_in_the_code_fails_the_long_walks() {
 
 #[test]
 fn every_former_fault_has_a_regression() {
-    let faults: Vec<_> = REGRESSIONS.iter().map(|regression| regression.fault).collect();
-    assert_eq!(faults, names(former_faults::ROWS));
+    let faults: BTreeSet<_> = REGRESSIONS.iter().map(|regression| regression.fault).collect();
+    assert_eq!(faults, BTreeSet::from_iter(names(former_faults::ROWS)));
 }
 
 #[test]

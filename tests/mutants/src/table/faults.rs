@@ -412,7 +412,7 @@ rows! {
     // ---- High watermark ----
 
     "hw-under-min-isr" "impl/core/src/replica/leader.rs"
-        "if committed_isr < min_isr as usize {" => "if !$on && committed_isr < min_isr as usize {";
+        "if committed_isr" => "if !$on && committed_isr";
 
     "min-isr-of-maximal-isr" "impl/core/src/replica/leader.rs"
         "leader.isr.membership.committed().len()" => "leader.isr.membership.maximal().len()";

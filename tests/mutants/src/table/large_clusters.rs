@@ -29,7 +29,7 @@ rows! {
         "deletable.max(other.log_start()) < log.log_start().min(other.leo)" => "false";
 
     "hw-at-two-members" "impl/core/src/replica/leader.rs"
-        "committed_isr < min_isr as usize" => "committed_isr < min_isr.min(2) as usize";
+        "< min_isr as usize {" => "< (if $on { min_isr.min(2) } else { min_isr }) as usize {";
     "produce-at-two-members" "impl/core/src/replica/leader.rs"
         "self.maximal_isr < self.min_isr as usize" =>
         "self.maximal_isr < self.min_isr.min(2) as usize";

@@ -17,7 +17,7 @@
 //! A driver's consumer is in a group with the topic's name, and commits what it has read. If
 //! `KLOG_CA` names the certificate of a CA, the client logs in over TLS as `app`.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -26,8 +26,8 @@ use std::sync::LazyLock;
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
-use klog_launch::kafka;
 use klog_launch::process::Supervised;
+use klog_launch::{kafka, maven};
 use rustix::process::Signal;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -156,9 +156,7 @@ pub fn python(script: &str) -> Command {
 fn installed(name: &str, versions: &str, install: impl Fn(&Path)) -> PathBuf {
     let folder = kafka::build_dir().with_file_name("clients").join(name);
     // Tests run in several processes at once.
-    fs::create_dir_all(&folder).unwrap();
-    let lock = File::create(folder.with_extension("lock")).unwrap();
-    lock.lock().unwrap();
+    let _lock = maven::lock(&folder.with_file_name("locks").join(name)).unwrap();
 
     if fs::read_to_string(folder.join("versions")).ok().as_deref() != Some(versions) {
         let _ = fs::remove_dir_all(&folder);

@@ -51,7 +51,5 @@ pub fn from_pypi(target: &Path, name: &str, version: &str) -> PathBuf {
 
 /// Keeps the tests in other processes from this package, until the file is dropped.
 fn lock(target: &Path, name: &str) -> File {
-    let file = File::create(target.join(format!("{name}.lock"))).expect("a file");
-    file.lock().expect("a lock");
-    file
+    klog_launch::maven::lock(&target.join("locks").join(name)).expect("a lock")
 }

@@ -104,7 +104,8 @@ pub fn walk_paths(
 ) -> Result<Option<Difference>, AdapterError> {
     const PATHS_PER_TASK: usize = 4096;
 
-    let (row, cluster) = (system.initial().row(), cluster_for(system)?);
+    let row = system.initial().row();
+    let cluster = cluster_for(system)?;
     let walk = |paths: &[Indices]| {
         // Neighbouring paths give the same inputs to brokers that are the same in every byte.
         let start = (row.clone(), cluster.clone().with_memo(Arc::default()));

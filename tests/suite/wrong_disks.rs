@@ -140,7 +140,9 @@ fn every_edge_with_a_wrong_disk_and_one_record_agrees() {
     let failures = Bounds { crashes: 1, moves: 1, ..Bounds::NOTHING };
     let bounds = Bounds { records: 1, acks: vec![Acks::All], ..failures };
     let system = System::new(Protocol::klog(), Scope::from(bounds).with_wrong_disks(Some(1)));
-    let walked = lockstep::walk_with_memo(&system, 1).expect("the code runs");
+    let with_memo = sized(true, false);
+    let walked =
+        lockstep::walk_with_progress(&system, 1, with_memo, &mut |_| ()).expect("the code runs");
     assert!(walked.difference.is_none(), "{:?}", walked.difference);
     assert_eq!(walked.edges, 136_952);
 }

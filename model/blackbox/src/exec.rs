@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use klog_lang::suggestions;
 use klog_launch::pipe::shortened;
-use klog_show::predicate::suggestions;
 use klog_trace::action::Node;
 use klog_trace::searched::{Ack, Applied, Served, Status, View, Wants};
 use schemars::JsonSchema;

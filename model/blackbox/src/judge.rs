@@ -2,7 +2,7 @@
 
 mod invariants;
 
-use klog_show::predicate::Invariant;
+use klog_lang::Invariant;
 use klog_trace::action::Node;
 use klog_trace::searched::{Ack, Finding, MOST_BROKERS};
 use levelwise::fingerprint::of_value;

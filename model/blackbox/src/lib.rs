@@ -41,7 +41,7 @@ mod world;
 use std::hash::Hash;
 
 pub use jobs::News;
-pub use klog_show::predicate::Invariant;
+pub use klog_lang::Invariant;
 pub use klog_trace::searched::{
     Applied, Finding, Goal, Metadata, Operation, Served, Size, Status, Trace, Wants,
 };

@@ -4,11 +4,12 @@
 mod answer;
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use klog_lang::as_word;
 use klog_launch::pipe::shortened;
-use klog_show::predicate::as_word;
 use klog_trace::action::Node;
 use klog_trace::searched::{Finding, View, Wants};
 use levelwise::intern::Interner;

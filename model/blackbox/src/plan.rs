@@ -5,7 +5,7 @@ mod schedule;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 
-use klog_show::predicate::{Invariant, any_of};
+use klog_lang::{Invariant, any_of};
 use klog_trace::action::Node;
 use klog_trace::searched::{Finding, Goal, MOST_BROKERS, Size, Trace, Wants};
 use klog_trace::usage::{counted, thousands};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use klog_show::predicate::Invariant;
+use klog_lang::Invariant;
 use klog_trace::searched::{Action, Finding, Goal, Header, Size, Step, Trace};
 use levelwise::walks::Random;
 use serde::Serialize;

@@ -5,7 +5,7 @@ mod shorten;
 
 use std::sync::Arc;
 
-use klog_show::predicate::Invariant;
+use klog_lang::Invariant;
 use klog_trace::searched::{Action, FORMAT, Finding, Goal, Header, Sent, Size, Step, Trace};
 
 use crate::judge::Judge;

@@ -10,12 +10,12 @@ pub mod copies;
 pub mod remedy;
 pub mod violation;
 
+use klog_lang::Invariant;
 use klog_search::system::System;
 pub use klog_show::account::Account;
 use klog_show::account::{LOST, WHAT};
 use klog_show::history::History;
 use klog_show::incident::Incident;
-use klog_show::predicate::Invariant;
 use klog_show::text::capitalized;
 use klog_terminal::screen::{listed, paragraphs};
 use klog_trace::action::Node;

@@ -4,13 +4,13 @@
 
 use std::sync::Arc;
 
+use klog_lang::Invariant;
 use klog_model::Protocol;
 use klog_search::invariant::{self, MAX_INVARIANTS};
 use klog_search::report::{Audit, Job, Report, Row};
 use klog_search::system::scope::Scope;
 use klog_search::system::state::StateView;
 use klog_search::{Files, Limits};
-use klog_show::predicate::Invariant;
 use klog_trace::action::Node;
 use klog_trace::bounds::Interleaving;
 use klog_trace::usage::spelled;

@@ -9,17 +9,17 @@
 use std::cmp::Reverse;
 use std::path::Path;
 
-use crate::cases::{Coverage, cases};
+use klog_lang::{any_of, suggestions};
 use klog_model::fault::Fault;
 use klog_model::rules::Rules;
 use klog_model::{FULL_KLOG, KAFKA, KLOG, PLAIN, Protocol, releases};
 use klog_search::scenario::{self, Scenario};
-use klog_show::predicate::{any_of, suggestions};
 use klog_trace::action::Node;
 use klog_trace::bounds::Bounds;
 use klog_trace::usage::spelled;
 use klog_trace::{Acks, Trace};
 
+use crate::cases::{Coverage, cases};
 use crate::protocol_file::{ProtocolFile, Rule, SHIPPED};
 use crate::rule::{Line, replaces};
 use crate::{given, invariants};

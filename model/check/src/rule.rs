@@ -18,14 +18,15 @@ pub(crate) mod tests;
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
+use klog_lang::formula::Formula;
+use klog_lang::{ParseError, Value, any_of};
 use klog_model::Protocol;
 use klog_model::fault::Fault;
 use klog_model::rules::{BrokerFacts, ControllerFacts, Knowledge};
 use klog_proof::line as proof;
-use klog_show::predicate::formula::Formula;
-use klog_show::predicate::{ParseError, Value, any_of};
 use klog_trace::EpochStart;
 use klog_trace::view::Session;
 

@@ -138,9 +138,9 @@ pub fn stories() -> Vec<StoryFile> {
 
 #[cfg(test)]
 mod tests {
+    use klog_lang::Predicate;
     use klog_model::Protocol;
     use klog_search::system::System;
-    use klog_show::predicate::Predicate;
     use klog_trace::{Acks, Action, ClusterView};
 
     use super::{StoryFile, stories};

@@ -4,8 +4,8 @@
 //! An expression may be `none`, which logic lacks. So a translated `Value` pairs its terms with the
 //! condition under which it is present.
 
-use klog_show::predicate::formula::Formula;
-use klog_show::predicate::{Arithmetic, Operator, Term as Syntax, Value as Literal};
+use klog_lang::formula::Formula;
+use klog_lang::{Arithmetic, Operator, Term as Syntax, Value as Literal};
 
 use crate::term::{Op, Sort, Term};
 

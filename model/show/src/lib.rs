@@ -17,7 +17,6 @@ pub mod incident;
 pub mod lanes;
 pub mod narrator;
 pub mod palette;
-pub mod predicate;
 pub mod producer;
 pub mod scene;
 pub mod searched;

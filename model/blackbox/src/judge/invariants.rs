@@ -1,6 +1,6 @@
 //! Shows a cluster to the user's invariants, which read the model's types.
 
-use klog_show::predicate::{Invariant, as_word};
+use klog_lang::{Invariant, as_word};
 use klog_trace::action::Node;
 use klog_trace::assignment::Assignment;
 use klog_trace::bounds::{Elr, Unclean};

@@ -1,6 +1,6 @@
 //! Divides the work of a plan into jobs.
 
-use klog_show::predicate::Invariant;
+use klog_lang::Invariant;
 use klog_trace::action::Node;
 use klog_trace::searched::{Size, Wants};
 

@@ -8,8 +8,8 @@ use clap::builder::{
     UnknownArgumentValueParser,
 };
 use clap::{Arg, Args as ClapArgs, ValueEnum};
+use klog_lang::HELP;
 use klog_show::export;
-use klog_show::predicate::HELP;
 use klog_terminal::arguments::{count, size};
 use klog_trace::Elections;
 

@@ -1,7 +1,6 @@
 //! The subcommands of `check`. The doc comments here are its help text.
 
 use clap::{Parser, Subcommand, ValueEnum};
-use klog_show::predicate;
 
 use super::args::{
     Compare, CustomSuite, Explain, Explore, Export, Find, List, Run, SearchOptions, Show,
@@ -107,7 +106,7 @@ pub enum Command {
     /// Write every story and the table of drills as web pages that need no server.
     Site(super::site::Args),
     /// Find the shortest path to a state that satisfies a predicate.
-    #[command(after_long_help = [predicate::HELP, predicate::FIELDS].join("\n"))]
+    #[command(after_long_help = [klog_lang::HELP, klog_lang::FIELDS].join("\n"))]
     Find(Find),
     /// Run the checks in a suite file and compare them with its expected results.
     Suite(CustomSuite),

@@ -2,10 +2,10 @@
 
 use std::cell::Cell;
 
+use klog_lang::{ParseError, Predicate};
 use klog_model::Protocol;
 use klog_search::system::scope::Scope;
 use klog_search::text::{self, counted, excluded, thousands};
-use klog_show::predicate::{ParseError, Predicate};
 use klog_terminal::colour::colourize;
 use klog_terminal::exit::{self, CommandResult};
 use klog_terminal::screen::wrap;

@@ -6,10 +6,10 @@
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, OnceLock};
 
+use klog_lang::{Predicate, Watch};
 use klog_model::{KLOG, PLAIN};
 use klog_search::system::scope::Scope;
 use klog_search::text::{self, thousands};
-use klog_show::predicate::{Predicate, Watch};
 use klog_show::scene::Scene;
 use klog_show::text::capitalized;
 use klog_trace::World as _;

@@ -392,8 +392,8 @@ impl Grouping {
 
 #[cfg(test)]
 mod tests {
+    use klog_lang::Watch;
     use klog_search::scenario::by_name;
-    use klog_show::predicate::Watch;
     use klog_trace::property::Property;
     use klog_trace::{Acks, Action};
 

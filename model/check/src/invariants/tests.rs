@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
 use clap::Parser;
-use klog_show::predicate::Watch;
+use klog_lang::Watch;
 use klog_trace::World;
 use levelwise::fingerprint::of_value;
 

@@ -6,8 +6,8 @@
 
 use std::ops::ControlFlow;
 
+use klog_lang::{Arithmetic, Operator, Term, Value};
 use klog_search::walks::linear::{Sum, Unsolved, solve};
-use klog_show::predicate::{Arithmetic, Operator, Term, Value};
 
 use super::facts::{Definition, Gives};
 use super::forms::Form;

@@ -6,12 +6,12 @@
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
+use klog_lang::formula::Formula;
+use klog_lang::{Type, Value};
 use klog_model::Protocol;
 use klog_model::rules::Rules;
 use klog_search::walks::aim::{Aim, Case, Gauge, Watch};
 use klog_search::walks::linear::Sum;
-use klog_show::predicate::formula::Formula;
-use klog_show::predicate::{Type, Value};
 use klog_trace::bounds::Bounds;
 
 use super::branches::{Branch, Symbolic, Variable, explore};

@@ -5,10 +5,10 @@
 //! are other values that are at hand where it is decided. A line can read those too, but the proof
 //! cannot.
 
+use klog_lang::{Type, Value};
 use klog_model::rules::{
     self, BrokerFacts, ControllerFacts, FetchCheck, Knowledge, LastResponse, Standing,
 };
-use klog_show::predicate::{Type, Value};
 use klog_trace::Acks;
 use klog_trace::view::Session;
 

@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use klog_lang::formula::{Formula, Scope};
+use klog_lang::{ParseError, Type, Value};
 use klog_model::rules::{
     Admission, BrokerFacts, Candidate, ControllerFacts, DivergenceAction, FENCED_LEADER_EPOCH,
     FetchCheck, HwFacts, INELIGIBLE_REPLICA, INVALID_REQUEST, INVALID_UPDATE_VERSION, IsrChange,
@@ -13,8 +15,6 @@ use klog_model::rules::{
     ProposalStatus, REQUEST_TIMED_OUT, Rules, STALE_BROKER_EPOCH, Standing, UNKNOWN_LEADER_EPOCH,
     isr, leader,
 };
-use klog_show::predicate::formula::{Formula, Scope};
-use klog_show::predicate::{ParseError, Type, Value};
 use klog_trace::action::Node;
 use klog_trace::message::Member;
 use klog_trace::view::{DelayedProduce, FetchRecency, FollowerState, Proposal, Session};

@@ -7,10 +7,10 @@ use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use klog_lang::Value;
 use klog_model::Protocol;
 use klog_search::system::System;
 use klog_search::system::state::State;
-use klog_show::predicate::Value;
 use klog_show::workbench::{self, Reading, Rule};
 use klog_trace::Action;
 

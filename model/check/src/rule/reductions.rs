@@ -4,12 +4,12 @@
 //! on them. Under a rule that does, a counterexample is still real, but only a search with full
 //! interleaving can pass.
 
+use klog_lang::Predicate;
 use klog_model::Protocol;
 use klog_model::rules::{
     BrokerFacts, ControllerFacts, FENCED_LEADER_EPOCH, FetchCheck, ProposalFacts, Rules,
 };
 use klog_search::system::scope::Scope;
-use klog_show::predicate::Predicate;
 use klog_trace::bounds::Unclean;
 
 use super::Line;

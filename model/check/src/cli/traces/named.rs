@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
+use klog_lang::{any_of, suggestions};
 use klog_search::record::{Purpose, record};
 use klog_search::system::System;
-use klog_show::predicate::{any_of, suggestions};
 use klog_trace::property::Property;
 use klog_trace::usage::spelled;
 use klog_trace::{Action, Trace};

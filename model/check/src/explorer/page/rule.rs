@@ -1,8 +1,8 @@
 //! The rule beside the picture: its line, what it reads in this step, and what an edit has changed.
 
+use klog_lang::any_of;
 use klog_show::account::with_code;
 use klog_show::ending::Ending;
-use klog_show::predicate::any_of;
 use klog_show::text::capitalized;
 use maud::{Markup, html};
 

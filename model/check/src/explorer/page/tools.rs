@@ -1,7 +1,7 @@
 //! The debugger's tools, which a button in the header opens: find, watch, map and the invariants.
 
+use klog_lang::Watch;
 use klog_show::lanes::without_copy;
-use klog_show::predicate::Watch;
 use klog_show::scene::Scene;
 use klog_trace::ClusterView;
 use klog_trace::property::{Property, violations};

@@ -1,7 +1,7 @@
 //! The expression language of predicates, watches, invariants and one-line rules.
 //!
 //! ```
-//! let behind = klog_show::predicate::Predicate::parse("some broker: hw < leo and life = up");
+//! let behind = klog_lang::Predicate::parse("some broker: hw < leo and life = up");
 //! assert!(behind.is_ok());
 //! ```
 //!
@@ -11,6 +11,9 @@
 //! Evaluation cannot fail. Whatever a state lacks (the epoch of a broker that is down, a record
 //! past the log end) is `none`, which equals only `none`. Any `<`, `<=`, `>` or `>=` with it is
 //! false, nothing is `in` it, and arithmetic with it gives `none`.
+
+#![cfg_attr(not(test), forbid(clippy::disallowed_methods))]
+#![allow(missing_docs, reason = "an internal crate")]
 
 mod error;
 mod evaluate;

@@ -2,14 +2,23 @@
 
 use std::collections::BTreeMap;
 
-use klog_trace::ClusterView;
+use klog_support::{NamedTrace, committed, read};
 use klog_trace::property::Property;
+use klog_trace::{ClusterView, Trace};
 use serde_json::Value as Json;
 
 use super::parse::KEYWORDS;
 use super::path::{Root, field_names, root_names};
 use super::{FIELDS, HELP, Invariant, Predicate, Value, Watch};
-use crate::tests::{committed, read, states};
+
+/// Every state of a trace, the start first.
+fn states(trace: &Trace) -> Vec<ClusterView> {
+    let mut states = vec![ClusterView::at(&trace.start, trace.header.bounds.policy())];
+    for step in &trace.steps {
+        states.push(states[states.len() - 1].after(step));
+    }
+    states
+}
 
 /// Every state of a trace in which a follower truncates a committed record and then leads. It has
 /// two brokers, and b1 leads at first. The state at index n follows step n:
@@ -24,7 +33,7 @@ use crate::tests::{committed, read, states};
 /// 8. The controller makes b2 the leader.
 /// 9. b2 learns that it leads, so the record is lost.
 fn kip101() -> Vec<ClusterView> {
-    states(&read("diverge/kip101-scenario-1.jsonl"))
+    states(&Trace::from_bytes(read("traces/diverge/kip101-scenario-1.jsonl").as_bytes()).unwrap())
 }
 
 fn predicate(text: &str) -> Predicate {
@@ -411,7 +420,7 @@ fn compare(watches: &mut Watches, path: &str, json: &Json, state: &ClusterView) 
 #[ignore = "slow"]
 fn every_path_of_every_trace_can_be_watched() {
     let mut watches = Watches::new();
-    for (_, trace) in committed() {
+    for NamedTrace { trace, .. } in committed() {
         for state in states(&trace) {
             for (id, broker) in (1..).zip(&state.brokers) {
                 let json = serde_json::to_value(broker).expect("it is plain data");

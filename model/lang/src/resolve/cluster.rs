@@ -4,11 +4,11 @@ use klog_trace::property::Property;
 use klog_trace::usage::spelled;
 
 use super::{Resolved, Resolver, Vocabulary};
-use crate::predicate::Type;
-use crate::predicate::error::{Mistake, suggestions};
-use crate::predicate::parse::{Binder, Form, KEYWORDS, Syntax};
-use crate::predicate::path::{self, Name, Path, Root, Segment, broker};
-use crate::predicate::term::{Binding, ClusterTerm, Domain, Quantifier, Term};
+use crate::Type;
+use crate::error::{Mistake, suggestions};
+use crate::parse::{Binder, Form, KEYWORDS, Syntax};
+use crate::path::{self, Name, Path, Root, Segment, broker};
+use crate::term::{Binding, ClusterTerm, Domain, Quantifier, Term};
 
 /// The variable of a quantifier.
 pub struct Variable {

@@ -5,15 +5,14 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs;
 
-use klog_check::account::GUARANTEE;
 use klog_harness::files;
 use klog_model::fault::Fault;
+use klog_support::{exit, golden, root, run, run_in, unwrapped};
 use klog_trace::acks::losses_in;
 use klog_trace::check_header;
+use klog_verify::account::GUARANTEE;
 use serde_json::Value;
 use tempfile::{TempDir, tempdir};
-
-use klog_support::{exit, golden, root, run, run_in, unwrapped};
 
 const OWN_BOUNDS: &str = "check run --scenario one-crash --records 1 --moves 0";
 const ACKS_1: &str = "check run --scenario one-crash --records 1 --crashes 0 --acks 1";

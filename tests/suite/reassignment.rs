@@ -205,7 +205,7 @@ pub fn every_edge_agrees(scenarios: &[&str]) {
 fn the_comparison_of_models_has_the_counts_of_the_suite() {
     let listed =
         run("check", &["list", "models"]).out.split_whitespace().collect::<Vec<_>>().join(" ");
-    let counts = read("model/check/state-counts.csv");
+    let counts = read("model/verify/state-counts.csv");
     for name in ["reassign", "put-back", "reassign-twice"] {
         let row =
             counts.lines().find(|row| row.starts_with(&format!("{name},plain-isr,"))).unwrap();

@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 
 use klog::controller::{Controller, ControllerInput, Elr, RecoveryInput};
 use klog::types::BrokerId;
-use klog_check::suite::{SuiteRun, suite};
 use klog_harness::kafka::driver::Run;
 use klog_harness::kafka::findings::{Finding, findings};
 use klog_model::Protocol;
@@ -16,14 +15,15 @@ use klog_model::fault::Fault;
 use klog_model::rules::recovery::{Holding, Standing, elects};
 use klog_search::record::split_enabled;
 use klog_search::system::System;
+use klog_support::{exit, read, run, sized, unwrapped};
 use klog_trace::bounds::Bounds;
 use klog_trace::property::Kind;
 use klog_trace::property::Property::{self, OneCopySuffices};
 use klog_trace::{Acks, Action, ClusterView, Step, Trace};
+use klog_verify::suite::{SuiteRun, suite};
 use serde_json::{Value, json};
 
 use crate::reassignment::walked_in_each;
-use klog_support::{exit, read, run, sized, unwrapped};
 
 fn trace(name: &str) -> Trace {
     Trace::parse(&read(name)).expect(name)

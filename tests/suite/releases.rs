@@ -2,15 +2,13 @@
 
 use std::fs;
 
-use klog_check::explorer::models::trace_protocol_spec;
-use klog_check::names;
 use klog_drill::catalogue::{self, OBSERVED};
 use klog_drill::forecast::{Prediction, predict};
 use klog_model::Protocol;
 use klog_model::fault::Fault;
-use klog_trace::Trace;
-
 use klog_support::{exit, root, run, unwrapped};
+use klog_trace::Trace;
+use klog_verify::names::{self, trace_protocol_spec};
 
 /// Returns the exit code and the output of `check run`.
 fn search(flags: &str) -> (i32, String) {

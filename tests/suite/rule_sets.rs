@@ -1,8 +1,5 @@
 //! A protocol holds its rule set. A name is only a label, and each spelling gives the same rules.
 
-use klog_check::explorer::models::trace_protocol_spec;
-use klog_check::names;
-use klog_check::protocol_file::SHIPPED;
 use klog_model::fault::Fault;
 use klog_model::{FORMER_RULES, FULL_KLOG, KLOG, LADDER, PLAIN, Protocol};
 use klog_search::job::{Job, search};
@@ -10,10 +7,11 @@ use klog_search::record::{Purpose, record};
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_search::{Files, Limits, scenario};
+use klog_support::{exit, run};
 use klog_trace::bounds::{Bounds, Elr};
 use klog_trace::{Acks, Action};
-
-use klog_support::{exit, run};
+use klog_verify::names::{self, trace_protocol_spec};
+use klog_verify::protocol_file::SHIPPED;
 
 /// Every action that the safeguards add can happen here.
 /// Runs `check`, which must refuse these arguments. Returns its one line.

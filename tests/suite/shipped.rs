@@ -79,7 +79,7 @@ fn a_trace_keeps_the_rules_that_it_was_recorded_under() {
 
 #[test]
 fn the_standard_suite_expects_no_violation_under_klog() {
-    let mut jobs = klog_check::suite::standard();
+    let mut jobs = klog_verify::suite::standard();
     jobs.retain(|job| job.protocol.rule_set().has_safeguards() && job.protocol.is_correct());
     assert!(jobs.len() > 50);
     assert!(jobs.into_iter().all(|job| job.expected.unwrap().violated.is_empty()));
@@ -88,7 +88,7 @@ fn the_standard_suite_expects_no_violation_under_klog() {
 /// The standard topic has three replicas and `min.insync.replicas=2`. A *job* is one search.
 #[test]
 fn the_standard_suite_has_any_two_failures_of_the_standard_topic() {
-    let mut jobs = klog_check::suite::standard();
+    let mut jobs = klog_verify::suite::standard();
     jobs.retain(|job| (job.bounds.brokers, job.bounds.min_isr, job.failures) == (3, 2, Some(2)));
     assert_eq!(jobs.len(), 8);
 }

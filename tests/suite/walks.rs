@@ -7,7 +7,6 @@ use std::num::NonZero;
 use std::thread::{available_parallelism, scope};
 
 use klog::storage::disk::MemDisk;
-use klog_check::prove::{KLOG, PLAIN, spec};
 use klog_conform::replay::{Failure, StaleCheck, replay_on};
 use klog_model::Protocol;
 use klog_model::fault::Fault;
@@ -18,10 +17,10 @@ use klog_search::system::{Outcome, System};
 use klog_search::walks::{wander, wander_on};
 use klog_support::sized;
 use klog_terminal::parallel::{parallel_map, threads};
-use klog_trace::ActionKind;
 use klog_trace::bounds::{Bounds, Clock, Elr, Interleaving, Metadata, Unclean};
 use klog_trace::property::violations;
-use klog_trace::{Acks, Action, Expect, Trace};
+use klog_trace::{Acks, Action, ActionKind, Expect, Trace};
+use klog_verify::prove::{KLOG, PLAIN, spec};
 
 use crate::walker::{Tally, check};
 

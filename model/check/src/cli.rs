@@ -3,9 +3,8 @@
 // Input.
 pub mod args;
 mod command;
-pub mod foreign;
 pub mod model_args;
-pub mod traces;
+mod reading;
 
 // Subcommands.
 mod compare;
@@ -30,7 +29,6 @@ pub mod formats;
 pub mod invocation;
 mod progress;
 pub mod saving;
-pub mod verdict;
 mod walks;
 
 use std::env;
@@ -46,9 +44,9 @@ use klog_terminal::exit::{self, CommandResult};
 use klog_terminal::screen::write_out;
 use klog_terminal::{handle_signals, ticker};
 use klog_trace::usage::print_error;
+use klog_verify::abort;
 use levelwise::panic_message;
 
-use crate::refusal;
 use command::{Args, COMMON, Command, Suite};
 
 /// Parses the arguments, runs the command and prints its result.
@@ -69,7 +67,7 @@ pub fn main() -> ExitCode {
     }
 
     let needs_ticker = args.needs_ticker();
-    let run = || refusal::guard(|| dispatch(args, &interrupted));
+    let run = || abort::guard(|| dispatch(args, &interrupted));
     let result = match if needs_ticker { ticker::during("check", run) } else { run() } {
         Ok(result) => result,
         // The command panicked because of a rule of the user's, or else because of a bug.

@@ -51,9 +51,9 @@ use klog_search::{Limits, Observer};
 use klog_terminal::parallel::parallel_map;
 use klog_trace::Acks;
 use klog_trace::property::Property;
+use klog_verify::account::blame::Blame;
 use serde::Serialize;
 
-use crate::account::blame::Blame;
 use advice::{Advice, Adviser, ENOUGH, Need, falls_short, is_prudent};
 use failures::Failures;
 use finding::{Finding, Path, is_race};

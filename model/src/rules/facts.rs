@@ -1,6 +1,6 @@
 //! What a broker or the controller knows wherever it applies a rule.
 //!
-//! To let rules see more, add a field here, and a row to `model/check/src/rule/facts.rs`. A fact
+//! To let rules see more, add a field here, and a row to `model/verify/src/rule/facts.rs`. A fact
 //! that a reduction erases or ignores, such as a follower's progress, belongs in `knowledge.rs`.
 
 use klog_trace::action::Node;

@@ -2,19 +2,17 @@
 
 use std::sync::Arc;
 
-use klog_check::suite;
 use klog_model::Protocol;
 use klog_model::fault::Fault;
 use klog_model::rules::isr::{Join, joins};
 use klog_model::rules::{BrokerFacts, Rules};
 use klog_search::record::{Purpose, record};
 use klog_search::report::{Job, run};
-use klog_search::scenario;
 use klog_search::system::System;
-use klog_search::text;
-use klog_search::{Files, Goal, Limits};
+use klog_search::{Files, Goal, Limits, scenario, text};
 use klog_trace::property::Property::CommittedSurvives;
 use klog_trace::trace::Expect;
+use klog_verify::suite;
 
 /// A follower joins at any offset, as under the fault `join-isr-by-lag-time-only`.
 fn join_anywhere(protocol: Protocol) -> Protocol {

@@ -1,6 +1,5 @@
 //! A reduced search reports what the unreduced search reports.
 
-use klog_check::suite::suite;
 use klog_model::Protocol;
 use klog_search::record::split_enabled;
 use klog_search::report::{Audit, Job, Report, run, run_twice};
@@ -8,6 +7,7 @@ use klog_search::system::System;
 use klog_search::{Checks, Files, Limits, search};
 use klog_trace::Acks;
 use klog_trace::bounds::Bounds;
+use klog_verify::suite::suite;
 
 fn bounds(brokers: u8) -> Bounds {
     Bounds { brokers, min_isr: 2, records: 1, acks: vec![Acks::All], ..Bounds::NOTHING }

@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
-use klog_check::refusal;
 use klog_harness::cli::shared::{complain, faults};
 use klog_model::Protocol;
 use klog_model::actor_model::{Host, model};
@@ -16,6 +15,7 @@ use klog_trace::action::CONTROLLER;
 use klog_trace::bounds::{Bounds, Metadata};
 use klog_trace::property::Property;
 use klog_trace::{Acks, ClusterView, ProcessState, Role};
+use klog_verify::abort;
 use rayon::prelude::*;
 use stateright::actor::{ActorModel, ActorModelState};
 use stateright::{Checker, Expectation, Model};
@@ -153,7 +153,7 @@ fn compare(fault: Fault, differences: &Mutex<BTreeSet<String>>) -> Comparison {
 fn compare_all(faults: &[Fault]) -> u8 {
     let differences = Mutex::default();
     let compare_each = || faults.par_iter().map(|fault| compare(*fault, &differences)).collect();
-    let results: Vec<_> = refusal::guard(compare_each).expect("an endless search ends as bounded");
+    let results: Vec<_> = abort::guard(compare_each).expect("an endless search ends as bounded");
     let names_with = |wanted| {
         let pairs = faults.iter().zip(&results).filter(|(_, result)| **result == wanted);
         pairs.map(|(fault, _)| fault.info().name).collect::<Vec<_>>()

@@ -12,21 +12,18 @@ use std::sync::Arc;
 
 use klog_model::Protocol;
 use klog_model::fault::{Detection, Fault};
-use klog_search::system::network;
-use klog_trace::Elections;
+use klog_search::bfs::Bfs;
+use klog_search::record::{Purpose, diverges_at, record, record_corrected};
+use klog_search::scenario::{self, Scenario, Suite};
+use klog_search::system::scope::Scope;
+use klog_search::system::{System, network};
+use klog_search::{Goal, Limits, search};
 use klog_trace::bounds::Bounds;
 use klog_trace::progress::Progress;
 use klog_trace::property::{Kind, Property};
 use klog_trace::witness::Witness;
-use klog_trace::{Action, RuleSet, Trace};
-
-use klog_check::scripts::Script;
-use klog_search::bfs::Bfs;
-use klog_search::record::{Purpose, diverges_at, record, record_corrected};
-use klog_search::scenario::{self, Scenario, Suite};
-use klog_search::system::System;
-use klog_search::system::scope::Scope;
-use klog_search::{Goal, Limits, search};
+use klog_trace::{Action, Elections, RuleSet, Trace};
+use klog_verify::scripts::Script;
 
 /// A path to record. A counterexample yields two traces: one under the faulty rules, and one with
 /// the same actions under the correct rules.
@@ -171,7 +168,7 @@ fn scripted_entries() -> Vec<Entry> {
 
     let mut entries = Vec::new();
     for (scenario, wrong_disks, scripts) in [
-        ("script", None, klog_check::scripts::scripts()),
+        ("script", None, klog_verify::scripts::scripts()),
         ("script", None, scripts::corners()),
         ("wrong-disk", Some(1), scripts::wrong_disks()),
         (scripts::OUTAGE, None, vec![scripts::min_isr_lowered_without_leader()]),

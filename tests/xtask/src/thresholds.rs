@@ -9,10 +9,6 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
-use klog_check::rule::facts::{Gives, OF_BROKERS};
-use klog_check::rule::forms::Form;
-use klog_check::sweep::{self, Stage, Sweep};
-use klog_check::{given, names, refusal, subject};
 use klog_model::Protocol;
 use klog_model::fault::Fault;
 use klog_search::report::{self, Job, Report, walks};
@@ -20,6 +16,10 @@ use klog_search::walks::{Sizes, Walks};
 use klog_search::{Checks, Files, Limits};
 use klog_terminal::exit;
 use klog_trace::bounds::Bounds;
+use klog_verify::rule::facts::{Gives, OF_BROKERS};
+use klog_verify::rule::forms::Form;
+use klog_verify::sweep::{self, Stage, Sweep};
+use klog_verify::{abort, in_force, names, vacuity};
 use levelwise::walks::Random;
 use rayon::prelude::*;
 
@@ -73,7 +73,7 @@ pub fn run(args: &Args) -> u8 {
     // Each change has one thread.
     let chosen = changes().into_iter().take(args.first).par_bridge();
     let outcomes: Vec<Outcome> =
-        refusal::guard(|| chosen.map(outcome_of).collect()).expect("each panic is caught");
+        abort::guard(|| chosen.map(outcome_of).collect()).expect("each panic is caught");
 
     let count = |wanted| outcomes.iter().filter(|outcome| **outcome == wanted).count();
     let false_passes = count(Outcome::FalsePass);
@@ -142,7 +142,7 @@ fn sweep_of(line: &str) -> Sweep {
 
 fn search(sweep: &Sweep, stages: Vec<Stage>) -> Vec<Report> {
     let mut search = |job: &Job, limits: &Limits| {
-        refusal::cut_short(job, limits, &|limits| report::run(job, limits, &Files::default()))
+        abort::cut_short(job, limits, &|limits| report::run(job, limits, &Files::default()))
     };
     sweep.run_in(stages, &Limits::default(), &mut search).expect("only files can fail")
 }
@@ -165,7 +165,7 @@ fn judge(change: &Change, args: &Args) -> (Outcome, String) {
     if let Some(unmet) = figures.and_then(|figures| figures.unmet.first()) {
         return (Outcome::Vacuous, unmet.facts.clone());
     }
-    if let Some(reason) = runs.iter().find_map(subject::vacuity) {
+    if let Some(reason) = runs.iter().find_map(vacuity::vacuity) {
         return (Outcome::Vacuous, reason);
     }
     if let Some(run) = runs.iter().find(|run| !run.exhausted() && !walks::is_fruitless(run)) {
@@ -175,8 +175,8 @@ fn judge(change: &Change, args: &Args) -> (Outcome, String) {
     if let Some(id) = search_longer(&walks, Duration::from_secs(args.seconds)) {
         return (Outcome::FalsePass, id.into());
     }
-    if given::needs_full_interleaving(&sweep.protocol).is_some() {
-        return (Outcome::Undecided, given::MERGED_STEPS.into());
+    if in_force::needs_full_interleaving(&sweep.protocol).is_some() {
+        return (Outcome::Undecided, in_force::MERGED_STEPS.into());
     }
 
     let everywhere = sweep_of(&change.wrong);

@@ -5,14 +5,14 @@
 
 use std::time::{Duration, Instant};
 
-use klog_check::rule::difference;
-use klog_check::sweep;
 use klog_model::Protocol;
 use klog_model::fault::Fault;
 use klog_search::walks::{SOME_WRONG_DISKS, Sizes, USUAL_COUNT, Walks};
 use klog_search::{Checks, Goal, Limits};
 use klog_terminal::exit;
 use klog_trace::property::Property::CommittedSurvives;
+use klog_verify::rule::difference;
+use klog_verify::sweep;
 use rayon::prelude::*;
 
 const LOSS: Goal = Goal::Violate(CommittedSurvives);

@@ -16,17 +16,18 @@ use klog_terminal::screen::listed;
 use klog_trace::acks::{Loss, weak_acks};
 use klog_trace::ghost::Exemption;
 use klog_trace::progress::Progress;
-use klog_trace::property::Property::CommittedSurvives;
-use klog_trace::property::{Kind, Property};
-
-use super::verdict::{Criterion, Verdict, is_missing, is_named_scenario};
-use crate::account::blame::Blame;
-use crate::account::cause::{Cause, ending};
-use crate::account::{self, Account};
-use crate::rule::simplification;
-use crate::subject::{is_about_metadata, unchecked_invariants, vacuity, with_failures, would_act};
-use crate::sweep::new_loss;
-use crate::{given, invariants, names};
+use klog_trace::property::Kind;
+use klog_trace::property::Property::{self, CommittedSurvives};
+use klog_verify::account::blame::Blame;
+use klog_verify::account::cause::{Cause, ending};
+use klog_verify::account::{self, Account};
+use klog_verify::rule::simplification;
+use klog_verify::sweep::new_loss;
+use klog_verify::vacuity::{
+    is_about_metadata, unchecked_invariants, vacuity, with_failures, would_act,
+};
+use klog_verify::verdict::{Criterion, Verdict, is_missing, is_named_scenario};
+use klog_verify::{in_force, invariants, names};
 
 /// How much a verdict says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -475,7 +476,7 @@ pub fn shortfall(run: &Report) -> String {
         _ if !run.complete() && run.violated().next().is_some() => {
             format!("The search is {}.", text::verdict(run))
         }
-        _ if run.bounded_by == Some(given::MERGED_STEPS) => needs_full_interleaving(run),
+        _ if run.bounded_by == Some(in_force::MERGED_STEPS) => needs_full_interleaving(run),
         _ if !run.complete() => format!("No violation found so far: {}.", text::verdict(run)),
         Verdict::Error => "The audit FAILED, so this result cannot be trusted.".into(),
         // The search is complete, but a property depends on states beyond the bounds.
@@ -486,7 +487,7 @@ pub fn shortfall(run: &Report) -> String {
 /// Gives the verdict of a search that is bounded by its merged steps.
 pub fn needs_full_interleaving(run: &Report) -> String {
     let protocol = names::protocol(&text::protocol(run)).ok();
-    let why = protocol.as_ref().and_then(given::needs_full_interleaving).unwrap_or_default();
+    let why = protocol.as_ref().and_then(in_force::needs_full_interleaving).unwrap_or_default();
     format!("No violation found so far. {why}")
 }
 

@@ -12,15 +12,15 @@ use klog_show::text::indented;
 use klog_terminal::exit::{self, CommandResult};
 use klog_terminal::screen::wrap;
 use klog_trace::Trace;
+use klog_verify::account::blame::Blame;
+use klog_verify::names::{parts, protocol_or_file, protocol_spec};
+use klog_verify::paths::comparison::{Comparison, Difference};
+use klog_verify::paths::link::StepCode;
+use klog_verify::paths::model::ModelSide;
+use klog_verify::paths::navigator::{CachingNavigator, Navigator, ReplayedStep};
 
 use super::args::Compare;
-use super::traces::read_trace;
-use crate::account::blame::Blame;
-use crate::explorer::comparison::{Comparison, Difference};
-use crate::explorer::link::StepCode;
-use crate::explorer::models::{ModelSide, protocol_spec};
-use crate::explorer::navigator::{CachingNavigator, Navigator, ReplayedStep};
-use crate::names::{parts, protocol_or_file};
+use super::reading::read_trace;
 
 /// One of the two protocols, ready to follow the trace.
 struct Side {

@@ -5,24 +5,23 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use klog_search::report::{Outcome, Report, Row};
-use klog_search::scenario;
 use klog_search::system::scope::Scope;
-use klog_search::text;
+use klog_search::{scenario, text};
 use klog_show::table::table;
 use klog_terminal::arguments::quoted;
 use klog_terminal::screen::{next_command, table_width, wrap};
 use klog_trace::property::Property;
 use klog_trace::{Action, Elections};
+use klog_verify::invariants;
+use klog_verify::paths::link::StepCode;
+use klog_verify::paths::model::ModelSide;
+use klog_verify::paths::navigator::{CachingNavigator, Navigator as _, describe_recoverability};
 use levelwise::fingerprint::of_value;
 
 use super::invocation::{Invocation, arguments};
 use super::model_args::model_flags;
 use super::saving::{file_name, scenario_of};
-use crate::explorer::link::StepCode;
-use crate::explorer::models::ModelSide;
-use crate::explorer::navigator::{CachingNavigator, Navigator as _, describe_recoverability};
 use crate::explorer::query::address_of_path;
-use crate::invariants;
 
 /// The most states to explore when looking for the step after which the partition cannot recover.
 /// This many take a second or two.

@@ -22,14 +22,14 @@ use klog_terminal::exit::{self, CommandResult};
 use klog_terminal::parallel::{parallel_map, threads};
 use klog_terminal::screen::{WIDTH, wrap};
 use klog_terminal::ticker;
+use klog_verify::names;
+use klog_verify::protocol_file::SHIPPED;
 use serde::Serialize;
 
 use super::args::TextOrJson as Format;
 use super::invocation::Invocation;
 use super::model_args::{ProtocolArgs, WHAT};
 use super::saving::write_atomically;
-use crate::names;
-use crate::protocol_file::SHIPPED;
 
 const EXAMPLES: &str = "\
 Without a drill, it exits with 15 if no record is acknowledged, and with 3 if the search gave up.

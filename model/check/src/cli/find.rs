@@ -12,15 +12,16 @@ use klog_terminal::screen::wrap;
 use klog_terminal::ticker;
 use klog_trace::ClusterView;
 use klog_trace::bounds::Interleaving;
+use klog_verify::names::protocol_spec;
+use klog_verify::paths::link::StepCode;
+use klog_verify::paths::model::ModelSide;
+use klog_verify::paths::navigator::{CachingNavigator, Navigator as _};
+use klog_verify::paths::search::SearchResult;
+use klog_verify::rule::NEEDS_RUST;
+use klog_verify::rule::reductions::{may_hide_states, reads_hidden_field};
 
 use super::args::Find;
 use super::inspect::steps;
-use crate::explorer::link::StepCode;
-use crate::explorer::models::{ModelSide, protocol_spec};
-use crate::explorer::navigator::{CachingNavigator, Navigator as _};
-use crate::explorer::search::SearchResult;
-use crate::rule::NEEDS_RUST;
-use crate::rule::reductions::{may_hide_states, reads_hidden_field};
 
 const STATES_BETWEEN_REPORTS: usize = 5000;
 

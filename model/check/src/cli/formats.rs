@@ -13,13 +13,13 @@ use std::fmt;
 use klog_search::report::{Outcome, Report, Row};
 use klog_search::text;
 use klog_terminal::ci::workflow_command;
+use klog_verify::change::Change;
+use klog_verify::verdict::{Criterion, RowStatus, Verdict};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::answer::{answer, shortfall};
 use super::counterexample::counterexample;
-use super::verdict::{Criterion, RowStatus, Verdict};
-use crate::change::Change;
 
 /// The results of `check run` or a suite.
 #[derive(Clone, Copy, Debug)]

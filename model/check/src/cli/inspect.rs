@@ -21,19 +21,22 @@ use klog_terminal::screen::{next_command, paragraphs, table_width, wrap};
 use klog_trace::Trace;
 use klog_trace::bounds::Bounds;
 use klog_trace::usage::print_error;
+use klog_verify::account;
+use klog_verify::annotation::{Finding, annotate};
+use klog_verify::names::{protocol_spec, trace_protocol_spec};
+use klog_verify::paths::link::StepCode;
+use klog_verify::paths::model::navigator_for;
+use klog_verify::paths::navigator::describe_recoverability;
+use klog_verify::traces::{AnyTrace, expand};
 
 use super::args::{Explain, Explore, Export, Show, ShowAs};
 use super::invocation::Invocation;
 use super::model_args::{DEFAULT_PROTOCOL, DEFAULT_SCENARIO, ModelArgs};
-use super::traces::{AnyTrace, expand, read_any, read_trace};
-use crate::account;
+use super::reading::{read_any, read_trace};
 use crate::explorer::library::Library as _;
-use crate::explorer::link::StepCode;
-use crate::explorer::models::{Models, navigator_for, protocol_spec, trace_protocol_spec};
-use crate::explorer::navigator::describe_recoverability;
+use crate::explorer::models::Models;
 use crate::explorer::query::percent_encode;
 use crate::explorer::serve::Server;
-use crate::report::{Finding, annotate};
 
 pub fn show(command: &Show) -> CommandResult {
     let text = match (read_any(&command.trace)?, command.show_as) {
@@ -167,7 +170,7 @@ pub fn explore(command: &Explore) -> CommandResult {
     let models = Models::new(scenario.name, scope);
     // Choose the address to print: a story, an imported trace, the home page or the scenario.
     let page = match &command.trace {
-        Some(file) => match super::traces::story(file) {
+        Some(file) => match klog_verify::traces::story(file) {
             Some(story) => format!("?of={story}"),
             None => match read_any(file)? {
                 AnyTrace::Model(trace) => {

@@ -4,28 +4,25 @@
 
 use std::fmt::Write as _;
 
-use crate::cases;
 use clap::ValueEnum as _;
 use klog_model::fault::{Detection, Fault};
 use klog_model::releases::{self, Release, Span};
 use klog_model::rules::{RuleInfo, Rules};
 use klog_model::{ABOUT_FULL_KLOG, ABOUT_PLAIN, FULL_KLOG, KLOG, PLAIN};
-use klog_search::scenario::STALE_TRUNCATION;
-use klog_search::scenario::{self, Scenario, Suite};
+use klog_search::scenario::{self, STALE_TRUNCATION, Scenario, Suite};
 use klog_search::text;
 use klog_terminal::exit::{self, CommandResult};
-use klog_trace::Action;
-use klog_trace::ActionKind;
 use klog_trace::progress::{PROGRESS, Progress, Requirement};
 use klog_trace::property::{Checked, Kind, Property};
 use klog_trace::witness::Witness;
+use klog_trace::{Action, ActionKind};
+use klog_verify::protocol_file::{FaultEntry, ProtocolFile, RuleEntry, SHIPPED};
+use klog_verify::rule::facts::{Definition, Gives};
+use klog_verify::rule::forms::{Form, ONLY_IN_RUST};
+use klog_verify::{cases, names, traces};
 
 use super::args::{List, ListFormat, Topic};
-use super::{comparison, traces};
-use crate::names;
-use crate::protocol_file::{FaultEntry, ProtocolFile, RuleEntry, SHIPPED};
-use crate::rule::facts::{Definition, Gives};
-use crate::rule::forms::{Form, ONLY_IN_RUST};
+use super::comparison;
 
 /// The topics whose entries can be named without their topic.
 const NAMED: [Topic; 6] = [

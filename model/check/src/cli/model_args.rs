@@ -12,15 +12,13 @@ use klog_terminal::arguments::in_range;
 use klog_terminal::exit::UsageError;
 use klog_trace::bounds::{self, Bounds};
 use klog_trace::usage::spelled;
+use klog_verify::in_force::{self, Replaced};
+use klog_verify::protocol_file::ProtocolFile;
+use klog_verify::rule::Line;
+use klog_verify::{names, vacuity};
 use serde_json::Value;
 
-use crate::given::{self, Replaced};
-use crate::names;
-use crate::protocol_file::ProtocolFile;
-use crate::rule::Line;
-use crate::subject;
-
-pub use crate::sweep::DEFAULT_SCENARIO;
+pub use klog_verify::sweep::DEFAULT_SCENARIO;
 
 pub const DEFAULT_PROTOCOL: &str = "klog";
 
@@ -338,7 +336,7 @@ impl ModelArgs {
             );
         }
         let scope = Scope::new(bounds.clone(), self.failures);
-        subject::validate(&scope.with_wrong_disks(scenario.scope().wrong_disks))?;
+        vacuity::validate(&scope.with_wrong_disks(scenario.scope().wrong_disks))?;
         Ok((scenario, protocol, bounds))
     }
 
@@ -357,14 +355,14 @@ impl ModelArgs {
             protocol = line.add_to(protocol)?;
         }
 
-        given::require_every_fault(&protocol)?;
+        in_force::require_every_fault(&protocol)?;
         let in_spelling = names::typed_changes(&self.protocol, &self.folder);
         for part in in_spelling.into_iter().chain(self.faults.iter().map(String::as_str)) {
-            given::require_in_force(&protocol, part)?;
+            in_force::require_in_force(&protocol, part)?;
         }
         // A file may say that its system has no safeguards, which is true of its base.
         if !had_changed_safeguard {
-            given::require_safeguards(&protocol)?;
+            in_force::require_safeguards(&protocol)?;
         }
         Ok(protocol)
     }
@@ -377,14 +375,14 @@ impl ModelArgs {
         let lines = self.rules.iter().flat_map(|line| Line::parse(line));
 
         let mut changes: Vec<Replaced> =
-            added_faults.map(|fault| given::replaced_by(fault.info().name)).collect();
+            added_faults.map(|fault| in_force::replaced_by(fault.info().name)).collect();
         changes.extend(lines.map(|line| vec![line.rule()]));
         let joined = names::typed_changes(&self.protocol, &self.folder).into_iter();
         let joined = joined.filter_map(|part| match names::fault(part) {
             Ok(fault) => (!protocol.inherits(fault)).then_some(fault.info().name),
             Err(_) => Some(part),
         });
-        changes.extend(joined.map(given::replaced_by).filter(|rules| !rules.is_empty()));
+        changes.extend(joined.map(in_force::replaced_by).filter(|rules| !rules.is_empty()));
         if changes.is_empty() {
             changes.push(protocol.changed_rules());
         }
@@ -529,7 +527,8 @@ pub fn model_flags(scenario: &str, rules: &str, bounds: &Bounds) -> String {
 pub fn protocol_flags(rules: &str) -> String {
     let parts = names::parts(rules);
     // Flags would refuse a rule that replaces a part of a fault, which a protocol file can have.
-    let mut replaced: Vec<&str> = parts.iter().flat_map(|part| given::replaced_by(part)).collect();
+    let mut replaced: Vec<&str> =
+        parts.iter().flat_map(|part| in_force::replaced_by(part)).collect();
     replaced.sort_unstable();
     if replaced.windows(2).any(|pair| pair[0] == pair[1]) {
         return format!(" --protocol '{rules}'");

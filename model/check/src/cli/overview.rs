@@ -11,23 +11,22 @@ use klog_model::fault::Fault;
 use klog_model::{KLOG, PLAIN, Protocol};
 use klog_search::record::{Purpose, record};
 use klog_search::report::{Job, Report, run};
-use klog_search::scenario;
 use klog_search::system::System;
 use klog_search::text::{self, thousands};
-use klog_search::{Files, Limits};
+use klog_search::{Files, Limits, scenario};
 use klog_show::account::LOST;
 use klog_show::narrator::Narration;
 use klog_show::table::table;
 use klog_terminal::colour::colourize;
 use klog_terminal::screen::{table_width, wrap, write_out};
+use klog_verify::account;
+use klog_verify::epochs::{self, PROPERTY, SCENARIO, TRACE_WITH_EPOCHS, TRACE_WITHOUT_EPOCHS};
+use klog_verify::vacuity::{self, vacuity, with_failures};
+use klog_verify::verdict::{Criterion, RowStatus, Verdict};
 
 use super::answer::answer;
 use super::formats::{suite, title, verdict};
 use super::invocation::Invocation;
-use super::verdict::{Criterion, RowStatus, Verdict};
-use crate::account;
-use crate::question::{self, PROPERTY, SCENARIO, TRACE_WITH_EPOCHS, TRACE_WITHOUT_EPOCHS};
-use crate::subject::{self, vacuity, with_failures};
 
 /// Answers the question, and names the command that runs the suite.
 pub fn alone(limits: &Limits) -> (u8, String) {
@@ -49,7 +48,7 @@ pub fn question(limits: &Limits) -> Verdict {
     // A write error is reported later, when the command prints the rest.
     let print = |text| drop(write_out(&colourize(text)));
 
-    let bounds = job(question::with_epochs()).bounds;
+    let bounds = job(epochs::with_epochs()).bounds;
     let head = format!(
         "Does an acknowledged record survive? This tries every order of messages and failures \
          in the plain ISR protocol, \
@@ -74,8 +73,8 @@ fn job(protocol: Protocol) -> Job {
 
 fn search(job: &Job, limits: &Limits) -> Report {
     let report = run(job, limits, &Files::default()).expect("only files can fail");
-    let mut report = subject::review(job, report, limits);
-    subject::require_all(&mut report);
+    let mut report = vacuity::review(job, report, limits);
+    vacuity::require_all(&mut report);
     report
 }
 
@@ -89,7 +88,7 @@ fn otherwise(rule: &str, run: &Report) -> (Verdict, String) {
 
 fn without_epochs(limits: &Limits) -> (Verdict, String) {
     let rule = "WITHOUT leader epochs, a follower of a new leader truncates its log to its own HW.";
-    let job = job(question::without_epochs()).only(Some(PROPERTY.id()));
+    let job = job(epochs::without_epochs()).only(Some(PROPERTY.id()));
     let run = search(&job, limits);
     let Some(path) = run.violated().find_map(|row| row.path.as_ref()) else {
         return otherwise(rule, &run);
@@ -117,7 +116,7 @@ fn with_epochs(limits: &Limits) -> (Verdict, String) {
     let rule = "WITH leader epochs (KIP-101, the fix), each record has the number of the \
                 leadership that wrote it. A follower truncates only where its epochs diverge from \
                 the leader's.";
-    let runs = [search(&job(question::with_epochs()).symmetry(true), limits)];
+    let runs = [search(&job(epochs::with_epochs()).symmetry(true), limits)];
     if Criterion::Properties.verdict(&runs) != Verdict::Passed || runs[0].loss().is_some() {
         return otherwise(rule, &runs[0]);
     }
@@ -151,7 +150,7 @@ fn in_stateright(limits: &Limits) -> (Verdict, String) {
         }
         Answer::Bounded
     };
-    let answers = [question::without_epochs(), question::with_epochs()].map(begin).map(wait);
+    let answers = [epochs::without_epochs(), epochs::with_epochs()].map(begin).map(wait);
 
     let (verdict, result) = confirmation(answers);
     (verdict, wrap("", &format!("stateright's ActorModel {result} ({}).", text::within(&bounds))))
@@ -253,10 +252,10 @@ fn next(programs: &Invocation) -> String {
 
 #[cfg(test)]
 mod tests {
-    use crate::suite::suite;
+    use klog_verify::suite::suite;
 
     use super::*;
-    use crate::cli::traces::read_trace;
+    use crate::cli::reading::read_trace;
 
     #[test]
     fn the_table_is_that_of_the_trace_which_the_commands_open() {

@@ -17,18 +17,17 @@ use klog_terminal::arguments::quoted;
 use klog_terminal::exit::{self, CommandResult, UsageError};
 use klog_terminal::parallel::threads;
 use klog_terminal::screen::wrap;
+use klog_verify::prove::{Change, KLOG, PLAIN, Prover, changes, is_shipped, loss, spec, spec_of};
+use klog_verify::sweep::{Sweep, decisive};
+use klog_verify::vacuity::vacuity;
+use klog_verify::verdict::Verdict;
+use klog_verify::{abort, names};
 
 use super::args::ShowProgress;
 use super::counterexample::{self, counterexample};
 use super::model_args::ProtocolArgs;
 use super::progress::Counter;
 use super::run::run_sweep;
-use super::verdict::Verdict;
-use crate::names;
-use crate::prove::{Change, KLOG, PLAIN, Prover, changes, is_shipped, loss, spec, spec_of};
-use crate::refusal;
-use crate::subject::vacuity;
-use crate::sweep::{Sweep, decisive};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -299,7 +298,7 @@ fn search(protocol: &Protocol, threads: usize) -> Result<Vec<Report>, UsageError
     let limits = Limits { states: Some(4_000_000), threads, ..Limits::default() };
     let stages = sweep.scenarios().into_iter().map(Into::into).collect();
     run_sweep(&sweep, stages, ShowProgress::Auto, &limits, &|job, limits| {
-        refusal::cut_short(job, limits, &|limits| run(job, limits, &Files::default()))
+        abort::cut_short(job, limits, &|limits| run(job, limits, &Files::default()))
     })
 }
 

@@ -11,14 +11,20 @@ use klog_search::job::Method;
 use klog_search::report::walks::is_fruitless;
 use klog_search::report::{Job, Report, run, run_twice};
 use klog_search::scenario::Scenario;
-use klog_search::{CheckpointConfig, Checks, Engine, Files, Goal, Identity, Limits, Observer};
-use klog_search::{memory, text};
+use klog_search::{
+    CheckpointConfig, Checks, Engine, Files, Goal, Identity, Limits, Observer, memory, text,
+};
 use klog_terminal::colour::colourize;
 use klog_terminal::exit::{self, CommandResult, UsageError};
 use klog_terminal::parallel::threads;
 use klog_trace::bounds::Bounds;
 use klog_trace::property::{Kind, Property};
 use klog_trace::usage::print_error;
+use klog_verify::change::{self, Change};
+use klog_verify::invariants::{self, Invariants};
+use klog_verify::sweep::{Stage, Sweep, answering, decisive, expect_no_new_loss, size};
+use klog_verify::verdict::{Criterion, Verdict, is_named_scenario};
+use klog_verify::{abort, in_force, large_bounds, names, rule, suite, vacuity};
 use levelwise::ResumeError;
 use levelwise_timely::{Cluster, ClusterConfig, Hosts};
 
@@ -27,13 +33,7 @@ use super::formats::{Format, Results};
 use super::progress::{Counter, ProgressReporter};
 use super::selection::Selection;
 use super::together::run_each;
-use super::verdict::{Criterion, Verdict, is_named_scenario};
 use super::{saving, walks};
-use crate::change::{self, Change};
-use crate::invariants::{self, Invariants};
-use crate::suite;
-use crate::sweep::{Stage, Sweep, answering, decisive, expect_no_new_loss, size};
-use crate::{given, large, names, refusal, rule, subject};
 
 /// In a distributed search, a peer that sends nothing for this long is considered dead.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -117,12 +117,12 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
         let mut job = job.clone().method(chosen);
         job.limits_after = limits_after_a_violation(command);
         let unless_endless = |job: &Job, limits: &Limits| {
-            refusal::cut_short(job, limits, &|limits| to_the_end(job, limits))
+            abort::cut_short(job, limits, &|limits| to_the_end(job, limits))
         };
-        large::search(&job, limits, &files, &unless_endless, &|| {
+        large_bounds::search(&job, limits, &files, &unless_endless, &|| {
             // A program that has chosen a form of progress expects nothing else on standard error.
             let is_for_people = matches!(command.options.show_progress, args::ShowProgress::Auto);
-            if let Some(warning) = large::warning(&job.scope()).filter(|_| is_for_people) {
+            if let Some(warning) = large_bounds::warning(&job.scope()).filter(|_| is_for_people) {
                 warned.call_once(|| print_error(&format!("check: note: {warning}")));
             }
         })
@@ -138,7 +138,7 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
 
     // The review notes whether the search was vacuous, as it is if no write succeeded.
     let search_and_review = |job: &Job, limits: &Limits| {
-        let mut report = subject::review(job, search(job, limits)?, limits);
+        let mut report = vacuity::review(job, search(job, limits)?, limits);
         // A scenario may lose a record on purpose. Search it without the user's change too, and
         // mark a loss as unexpected if only the change has it.
         if is_named_scenario(&report) && !report.added.is_empty() && report.walks.is_none() {
@@ -148,7 +148,7 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     };
     // Notes the requested failures that happened in no search, and renders the result.
     let answer = |mut runs: Vec<Report>| {
-        subject::require(&command.model.requested(&job.scope()), &mut runs);
+        vacuity::require(&command.model.requested(&job.scope()), &mut runs);
         conclude(command, &protocol, Criterion::Properties, runs, &[], None)
     };
 
@@ -182,7 +182,7 @@ fn jobs(
     for scope in command.model.scopes(bounds) {
         let scope = scope.with_wrong_disks(command.disks().or(scenario.scope().wrong_disks));
         let mut scope = scope.with_elections(command.elections());
-        subject::validate(&scope)?;
+        vacuity::validate(&scope)?;
         selection.invariants.unmerge(protocol, &mut scope);
 
         let is_as_in_suite = scope.failures.is_none()
@@ -207,8 +207,8 @@ fn run_changed(
     sweep: &Sweep,
     (job, invariants): (&Job, &Invariants),
     limits: &Limits,
-    search: &large::Search<'_>,
-    to_the_end: &large::Search<'_>,
+    search: &large_bounds::Search<'_>,
+    to_the_end: &large_bounds::Search<'_>,
 ) -> CommandResult {
     // Each stage gets the user's sizes and settings, such as `--brokers 3`.
     let resize = |bounds| command.model.apply(bounds);
@@ -231,7 +231,7 @@ fn run_changed(
         None => invariants.fit(&stage.scope),
     });
     if stages.is_empty() {
-        let flag = subject::missing_flag(job.only, &job.protocol, &job.scope());
+        let flag = vacuity::missing_flag(job.only, &job.protocol, &job.scope());
         let flag = flag.unwrap_or("a failure");
         return Err(format!("these flags leave no scenario with anything to check; add {flag}"));
     }
@@ -245,7 +245,7 @@ fn run_changed(
             return Err(format!("a comparison with Kafka checks no invariant of yours; {remedy}"));
         }
         let (change, runs) = run_comparison(sweep, &stages, mode, limits, to_the_end)?;
-        let unasked = given::unasked(&command.model.changes(&job.protocol), &runs);
+        let unasked = in_force::unasked(&command.model.changes(&job.protocol), &runs);
         if let Some(rule) = unasked.first().filter(|_| change.untried.is_empty()) {
             let name = &job.protocol.name;
             return Err(format!("no search of {name} asks the rule `{rule}`; use --protocol klog"));
@@ -333,7 +333,7 @@ pub fn run_sweep(
     let mut runs = runs.map_err(|error| error.to_string())?;
 
     // `take` turns an abort that a user's rule has caused into a bounded result and a message.
-    let refusals: Vec<_> = runs.iter_mut().map(refusal::take).collect();
+    let refusals: Vec<_> = runs.iter_mut().map(abort::take).collect();
     let mut refused = runs.iter().zip(refusals).filter_map(|(run, refusal)| Some((run, refusal?)));
     if decisive(&runs).is_none()
         && let Some((run, sentence)) = refused.next_back()
@@ -369,7 +369,7 @@ fn run_comparison(
     let (change, mut runs) = compared.map_err(|error| error.to_string())?;
 
     for run in &mut runs {
-        if let Some(sentence) = refusal::take(run)
+        if let Some(sentence) = abort::take(run)
             && change.adds.is_empty()
         {
             return Err(format!("in the scenario {}, {sentence}", run.scenario));
@@ -395,7 +395,7 @@ fn conclude(
         Some(index) if criterion == Criterion::Sweep => Some(runs.remove(index)),
         _ => None,
     };
-    given::require_searched(protocol, &command.model.changes(protocol), &mut runs);
+    in_force::require_searched(protocol, &command.model.changes(protocol), &mut runs);
 
     let index = deciding_run(&runs, criterion, change);
     // A comparison may have fixed some of Kafka's gaps in that run, by further rules. Its traces
@@ -644,7 +644,7 @@ pub fn finish(
             for error in report.disk.iter().chain(&report.trouble) {
                 print_error(&format!("check: {error}"));
             }
-            Ok(render(refusal::review(report)?))
+            Ok(render(abort::review(report)?))
         }
         Err(error @ ResumeError::Interrupted { .. }) => {
             print_error(&format!("check: {error}"));

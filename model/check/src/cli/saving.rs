@@ -1,23 +1,21 @@
 //! Writing trace files, and naming those that `--record` saves.
 
 use std::fs::{self, File};
-use std::io;
-use std::io::Write as _;
+use std::io::{self, Write as _};
 use std::path::Path;
 
 use klog_model::Protocol;
 use klog_search::record::{Purpose, record};
-use klog_search::report::Report;
-use klog_search::report::walks;
+use klog_search::report::{Report, walks};
 use klog_search::system::System;
 use klog_search::text;
 use klog_terminal::exit::UsageError;
 use klog_trace::property::Kind;
 use klog_trace::trace::{check_header, fnv1a};
 use klog_trace::usage::print_error;
+use klog_verify::{invariants, names};
 
 use super::model_args::DEFAULT_SCENARIO;
-use crate::{invariants, names};
 
 /// Creates the output folder up front, so that an error shows before a long search.
 pub fn prepare(folder: &Path) -> Result<(), UsageError> {

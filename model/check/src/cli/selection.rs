@@ -4,10 +4,10 @@ use klog_search::Goal;
 use klog_terminal::exit::UsageError;
 use klog_trace::action::Node;
 use klog_trace::property::Kind;
+use klog_verify::invariants::Invariants;
+use klog_verify::names;
 
 use super::model_args::ModelArgs;
-use crate::invariants::Invariants;
-use crate::names;
 
 /// What a run checks.
 pub struct Selection {

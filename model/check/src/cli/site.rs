@@ -9,14 +9,15 @@ use klog_show::export::html::{AnnotatedTrace, Link, key_steps, page, report};
 use klog_terminal::exit::{self, CommandResult};
 use klog_trace::Trace;
 use klog_trace::bounds::Bounds;
+use klog_verify::annotation::annotate;
+use klog_verify::epochs::{SCENARIO, SETTING, SIDES, STORIES};
+use klog_verify::paths::loss::without_and_with_epochs;
+use klog_verify::paths::model::navigator_for;
 use maud::{Markup, html};
 
 use crate::explorer::library::{Library as _, Story};
-use crate::explorer::loss::without_and_with_epochs;
-use crate::explorer::models::{Models, navigator_for};
+use crate::explorer::models::Models;
 use crate::explorer::page::question::verdict;
-use crate::question::{SCENARIO, SETTING, SIDES, STORIES};
-use crate::report::annotate;
 
 const TITLE: &str = "kaen-log: can replication lose an acknowledged record?";
 const INDEX: &str = "index.html";

@@ -10,41 +10,37 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use crate::suite;
 use clap::Parser;
 use klog_model::PLAIN;
+use klog_search::failure::Failure;
 use klog_search::job::Method;
 use klog_search::report::{Job, Outcome, Report, run, run_twice};
 use klog_search::system::scope::Scope;
-use klog_search::text;
-use klog_search::{Files, Limits};
+use klog_search::{Files, Limits, memory, text};
 use klog_settings::command_line::problem;
 use klog_terminal::colour::colourize;
 use klog_terminal::exit::{CommandResult, UsageError};
 use klog_terminal::parallel::{parallel_map, threads};
 use klog_trace::property::Kind;
 use klog_trace::usage::{print_error, spelled};
+use klog_verify::foreign::FileKind;
+use klog_verify::in_force::{self, Replaced};
+use klog_verify::invariants::{self, Invariants};
+use klog_verify::names::CUSTOM;
+use klog_verify::protocol_file::{parse_json, read_json};
+use klog_verify::verdict::{Criterion, Verdict};
+use klog_verify::{abort, suite, sweep, vacuity};
 use schemars::JsonSchema;
 use serde::de::IntoDeserializer as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
 use super::args::{self, SearchOptions, ShowProgress};
-use super::foreign::FileKind;
 use super::model_args::{DEFAULT_PROTOCOL, ModelArgs, flag_named};
 use super::overview;
 use super::progress::{ProgressReporter, can_redraw};
 use super::run::{evaluate, limits, validate_invariants};
 use super::selection::Selection;
-use super::verdict::{Criterion, Verdict};
-use crate::given::{self, Replaced};
-use crate::invariants::{self, Invariants};
-use crate::names::CUSTOM;
-use crate::protocol_file::{parse_json, read_json};
-use crate::subject;
-use crate::{refusal, sweep};
-use klog_search::failure::Failure;
-use klog_search::memory;
 
 const SCHEMA: &str = "docs/suite.schema.json";
 
@@ -65,7 +61,7 @@ pub fn standard(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, 
     let mut reports =
         run_all(&|index| (jobs[index].clone(), Invariants::default()), &sizes, &options, &limits);
     // A scenario does not pass if one of the failures that it allows never happened.
-    reports.iter_mut().for_each(subject::require_all);
+    reports.iter_mut().for_each(vacuity::require_all);
 
     if !options.format.is_human() {
         return evaluate(&reports, Criterion::Expectations, &options);
@@ -112,8 +108,8 @@ pub fn deep(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, Stri
         let task = reporter.start(&job.scenario, 1);
         let limits = Limits { depth, watch: task.watch(), ..limits.clone() };
         let report = run(&job, &limits, &Files::default()).expect("only files can fail");
-        let mut report = subject::review(&job, report, &limits);
-        subject::require_all(&mut report);
+        let mut report = vacuity::review(&job, report, &limits);
+        vacuity::require_all(&mut report);
         report.levels = levels;
 
         reporter.clear_line();
@@ -147,13 +143,13 @@ pub fn custom(command: &args::CustomSuite, interrupted: &Arc<AtomicBool>) -> Com
         let of_row =
             unassigned.split_off_mut(..question.jobs.len()).expect("each job has a report");
         for report in &mut *of_row {
-            if let Some(sentence) = refusal::take(report) {
+            if let Some(sentence) = abort::take(report) {
                 let file = command.file.display();
                 print_error(&format!("check: {file}: row {number}: {sentence}"));
             }
         }
-        subject::require(&question.requested, of_row);
-        given::require_searched(&question.jobs[0].protocol, &question.changes, of_row);
+        vacuity::require(&question.requested, of_row);
+        in_force::require_searched(&question.jobs[0].protocol, &question.changes, of_row);
         for report in of_row {
             row.set_expectations(report);
         }
@@ -175,7 +171,7 @@ fn run_all(
     let reporter = ProgressReporter::of_searches(options.show_progress, sizes);
     let files = Files::default();
     let built_in = |job: &Job, limits: &Limits| {
-        refusal::cut_short(job, limits, &|limits| run(job, limits, &files))
+        abort::cut_short(job, limits, &|limits| run(job, limits, &files))
     };
     let asked =
         invariants::SearchOptions { files: &files, audits: options.audit, ends_early: false };
@@ -188,7 +184,7 @@ fn run_all(
         let task = reporter.start(&job.scenario, size);
         let limits = Limits { threads: 1, memory, watch: task.watch(), ..limits.clone() };
         let report = invariants.search(job, &limits, asked, &built_in);
-        subject::review(job, report.expect("only files can fail"), &limits)
+        vacuity::review(job, report.expect("only files can fail"), &limits)
     };
     parallel_map(threads(options.threads), "suite", &order, |index| {
         Some(run_one(&job(index), sizes[index]))

@@ -13,12 +13,12 @@ use klog_search::report::{Job, Report};
 use klog_terminal::exit::UsageError;
 use klog_terminal::parallel::parallel_map;
 use klog_trace::usage::print_error;
+use klog_verify::abort;
 use levelwise::ResumeError;
 
 use super::answer::has_unknown_violation;
 use super::args::ShowProgress;
 use super::progress::ProgressReporter;
-use crate::refusal;
 
 /// How often Ctrl-C is passed on to the searches.
 const POLL: Duration = Duration::from_millis(10);
@@ -77,7 +77,7 @@ fn select(results: Vec<Result<Report, ResumeError>>) -> Result<Vec<Report>, Usag
     let mut runs = Vec::new();
     while !runs.last().is_some_and(is_last) {
         let Some(result) = results.next() else { break };
-        let report = refusal::review(result.map_err(|error| error.to_string())?)?;
+        let report = abort::review(result.map_err(|error| error.to_string())?)?;
         if let Some(error) = &report.disk {
             print_error(&format!("check: {error}"));
         }
@@ -89,7 +89,7 @@ fn select(results: Vec<Result<Report, ResumeError>>) -> Result<Vec<Report>, Usag
     if runs.last().is_some_and(|run| is_cut(run) && !has_unknown_violation(run))
         && let Some(later) = results.flatten().find(has_unknown_violation)
     {
-        runs.push(refusal::review(later)?);
+        runs.push(abort::review(later)?);
     }
     Ok(runs)
 }

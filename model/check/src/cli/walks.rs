@@ -1,8 +1,7 @@
 //! `check run --engine walks`.
 
 use klog_model::{FULL_KLOG, KLOG, Protocol};
-use klog_search::report::walks;
-use klog_search::report::{Job, Report};
+use klog_search::report::{Job, Report, walks};
 use klog_search::system::scope::Scope;
 use klog_search::walks::{SOME_WRONG_DISKS, Sizes, USUAL_COUNT, Walks, can_reach};
 use klog_search::{Goal, Limits};
@@ -10,11 +9,11 @@ use klog_terminal::exit::UsageError;
 use klog_trace::bounds::Elr;
 use klog_trace::property::Property;
 use klog_trace::usage::spelled;
+use klog_verify::rule::difference;
+use klog_verify::{abort, names, sweep, vacuity};
 
 use super::args::{Engine, Run};
 use super::progress::Counter;
-use crate::rule::difference;
-use crate::{names, refusal, subject, sweep};
 
 /// Rejects the flags that walks have no use for, and theirs for any other engine.
 pub fn validate(command: &Run, only: Option<&str>) -> Result<(), UsageError> {
@@ -72,7 +71,7 @@ pub fn walk(command: &Run, jobs: &[Job], limits: &Limits) -> Result<Report, Usag
     }
 
     // Keep only the bounds in which the requested property has something to check.
-    let missing_flag = |scope: &Scope| subject::missing_flag(job.only, &job.protocol, scope);
+    let missing_flag = |scope: &Scope| vacuity::missing_flag(job.only, &job.protocol, scope);
     scopes.retain(|scope| missing_flag(scope).is_none());
     if scopes.is_empty() {
         let flag = missing_flag(&job.scope()).unwrap_or("a failure");
@@ -98,7 +97,7 @@ pub fn walk(command: &Run, jobs: &[Job], limits: &Limits) -> Result<Report, Usag
     };
 
     let watch = Counter::of_walks(command.options.show_progress);
-    refusal::review(walks::run(scenario, &walks, &Limits { watch, ..limits.clone() }))
+    abort::review(walks::run(scenario, &walks, &Limits { watch, ..limits.clone() }))
 }
 
 /// Returns the budgets of wrong disks to draw from. Only klog with the ELR has rules for wrong

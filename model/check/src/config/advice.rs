@@ -7,6 +7,7 @@ use klog_model::{KAFKA, Protocol};
 use klog_search::Limits;
 use klog_trace::Acks;
 use klog_trace::property::Property;
+use klog_verify::account::cause::gap;
 use serde::Serialize;
 
 use super::failures::{Failure, Failures};
@@ -17,7 +18,6 @@ use super::search::search;
 use super::settings::{MAX_REPLICAS, Settings, has_elr};
 use super::trial::Trial;
 use super::{Analysis, needs_race};
-use crate::account::cause::gap;
 
 /// A topic should survive this many ordinary failures, as one with three replicas and min ISR 2
 /// does.

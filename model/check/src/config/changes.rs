@@ -5,6 +5,7 @@ use std::fmt;
 
 use klog_show::text::capitalized;
 use klog_terminal::screen::listed;
+use klog_verify::names::shown;
 use serde::Serialize;
 
 use super::advice::Advice;
@@ -14,7 +15,6 @@ use super::outage::{self, Kind, Outage};
 use super::release::{ENABLE_ELR, WITHOUT_ELR};
 use super::settings::{Key, Settings};
 use super::versions::Pin;
-use crate::names::shown;
 
 /// No more owners or places of one change are named than this. The JSON has them all.
 const MOST_NAMED: usize = 8;

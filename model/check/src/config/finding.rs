@@ -5,12 +5,12 @@ use klog_search::system::System;
 use klog_show::incident::Incident;
 use klog_trace::acks::{Loss, losses};
 use klog_trace::{Acks, Action, ClusterView};
+use klog_verify::account::blame::Blame;
+use klog_verify::account::cause::ending;
 use serde::Serialize;
 
 use super::failures::Failure;
 use super::trial::Trial;
-use crate::account::blame::Blame;
-use crate::account::cause::ending;
 
 /// The scenario's name in a recorded trace.
 pub const SCENARIO: &str = "config";

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klog_terminal::screen::{counted, listed};
+use klog_verify::account::cause::{gap, gap_title};
 
 use super::Analysis;
 use super::finding::is_race;
-use crate::account::cause::{gap, gap_title};
 
 /// The gaps that need a broker which applies KRaft's metadata log. The model of a release that can
 /// also run with ZooKeeper has them in either mode.

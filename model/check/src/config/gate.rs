@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use klog_terminal::screen::counted;
+use klog_verify::names::shown;
 use serde::Serialize;
 
 use super::advice::{ENOUGH, Need};
@@ -15,7 +16,6 @@ use super::failures::Failures;
 use super::groups::Condition;
 use super::overview::{self, Judged};
 use super::{Analysis, Row};
-use crate::names::shown;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum FailOn {

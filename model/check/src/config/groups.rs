@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klog_model::Protocol;
 use klog_model::fault::Fault;
+use klog_verify::names::shown;
 use serde::Serialize;
 
 use super::domains::failing_together;
@@ -22,7 +23,6 @@ use super::release::Release;
 use super::settings::{Key, MAX_REPLICAS, STORAGE, Settings};
 use super::sources::{Partition, Sources, Stated};
 use super::versions::{Mode, Pin};
-use crate::names::shown;
 use values::Values;
 
 pub const PROTOCOL: &str = "protocol";

@@ -4,8 +4,7 @@
 
 use klog_settings::Secret;
 use klog_settings::quoting::{self, HIDDEN};
-
-use crate::names::shown;
+use klog_verify::names::shown;
 
 /// Returns a name, without any value that a mistake has joined to it.
 pub fn quoted(name: &str) -> String {

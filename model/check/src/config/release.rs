@@ -3,6 +3,7 @@
 use klog_model::Protocol;
 use klog_model::fault::Fault;
 use klog_trace::Safeguards;
+use klog_verify::names::{self, shown};
 
 use super::evidence::{Step, Target};
 use super::groups::{ASSUMED, Flags};
@@ -10,7 +11,6 @@ use super::quoting::quoted;
 use super::settings::{Key, has_elr};
 use super::sources::{Features, Sources, Stated, safety};
 use super::versions::{self, Mode, Version, WITH_ELR_BY_DEFAULT, WITH_UNCLEAN_KRAFT};
-use crate::names::{self, shown};
 
 pub const UPGRADE: &str = "upgrade to Kafka 4.1 or later";
 const MIGRATE: &str = "migrate from ZooKeeper to KRaft, under Kafka 3.9";

@@ -8,6 +8,7 @@ use klog_search::{Confinement, Limits, search_confined};
 use klog_trace::Action;
 use klog_trace::bounds::Budget;
 use klog_trace::property::Property;
+use klog_verify::abort::Abort;
 use levelwise::Verdict;
 
 use super::allowance::{Allowance, Processes};
@@ -16,7 +17,6 @@ use super::finding::{Finding, Path};
 use super::proof;
 use super::settings::Settings;
 use super::trial::Trial;
-use crate::refusal::Abort;
 
 /// Searches for `goal`, with `states` as the state limit. Skips the search if the limit is 0, or if
 /// a theorem of `check prove` already rules out a loss.

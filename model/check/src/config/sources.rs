@@ -11,6 +11,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use klog_settings::Secret;
+use klog_verify::names::shown;
 
 use super::domains::Nodes;
 use super::evidence::{Danger, Fact, Hazard, Keeping, Spot, Step, Target};
@@ -20,7 +21,6 @@ use super::outage::Successor;
 use super::release::WITHOUT_ELR;
 use super::settings::{Key, Settings, letters};
 use super::versions::{self, METADATA, Mode, Pin, Version, Versions, WITH_ELR_BY_DEFAULT};
-use crate::names::shown;
 
 /// How a topic of a running cluster is changed.
 pub const BY_TOOL: &str = "with kafka-configs for";

@@ -3,6 +3,7 @@
 
 use klog_show::text::capitalized;
 use klog_terminal::screen::{counted, listed};
+use klog_verify::account::cause::Cause;
 use serde::Serialize;
 
 use super::advice::{Advice, Need, falls_short};
@@ -14,7 +15,6 @@ use super::finding::Finding;
 use super::orderly::Producers;
 use super::row::Row;
 use super::{Analysis, gaps, outage};
-use crate::account::cause::Cause;
 
 const BUT_FOR_RACES: &str = "apart from Kafka's known races";
 

@@ -280,7 +280,7 @@ fn every_gap_of_a_release_is_named_whatever_the_search_finds() {
         (&["4.0", "4.1", "4.4"], false, "1 2 3 4 5 6 7 8"),
     ] {
         for release in releases {
-            analysis.rules = crate::names::protocol(release).unwrap();
+            analysis.rules = klog_verify::names::protocol(release).unwrap();
             let sentence = gaps::of_release(&analysis, has_zookeeper).unwrap_or_default();
             let named = (1..=8).filter(|number| sentence.contains(&format!("X{number}")));
             let named: Vec<_> = named.map(|number| number.to_string()).collect();

@@ -7,12 +7,12 @@ use klog_search::text::{align, thousands};
 use klog_show::narrator::Narration;
 use klog_terminal::screen::table_width;
 use klog_trace::Acks;
+use klog_verify::account;
 
 use super::failures::{FAILURES, Failure};
 use super::finding::{Finding, SCENARIO, is_race};
 use super::orderly::Producers;
 use super::{Alternative, Analysis, Row};
-use crate::account;
 
 /// Gives the steps and the account of each loss, starting with the smallest sets of failures.
 pub fn stories(analysis: &Analysis) -> String {

@@ -11,9 +11,8 @@ use klog_show::scene::{Scene, node_of};
 use klog_trace::action::{CONTROLLER, Node};
 use klog_trace::bounds::{Bounds, Budget};
 use klog_trace::{Acks, Action, ClusterView, Message, Step, World as _};
-
-use super::link::StepCode;
-use super::navigator::{Navigator, Position, Successor};
+use klog_verify::paths::link::StepCode;
+use klog_verify::paths::navigator::{Navigator, Position, Successor};
 
 pub const SCENARIO: &str = "free-play";
 pub const SENTENCE: &str = "the cluster runs by itself, and you break it";

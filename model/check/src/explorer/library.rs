@@ -4,11 +4,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use klog_search::system::scope::Scope;
 use klog_trace::Trace;
-
-use super::link::StepCode;
-use super::navigator::{CachingNavigator, Navigator, Side};
-use crate::account::conclusion::Violated;
-use crate::stories::Gap;
+use klog_verify::account::conclusion::Violated;
+use klog_verify::paths::link::StepCode;
+use klog_verify::paths::navigator::{CachingNavigator, Navigator, Side};
+use klog_verify::stories::Gap;
 
 /// The content that the Explorer serves. Errors are messages for the user.
 pub trait Library: Send + Sync {

@@ -1,109 +1,26 @@
-//! The model in the Explorer: as a [`Side`] to step through, and as the [`Library`] of scenarios.
-//!
-//! The *spec* of a protocol is its name with what was added, as in `klog+truncate-to-hw`.
-//! `klog+FAULT` means `plain-isr` with that fault, and only `full-klog+FAULT` keeps the safeguards.
+//! The model as the [`Library`] of the Explorer: its scenarios, protocols and stories.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use klog_model::fault::Fault;
-use klog_model::{ABOUT_PLAIN, FORMER_RULES, FULL_KLOG, KLOG, LADDER, PLAIN, Protocol};
-use klog_search::record::{Purpose, record, start_of, step_of};
+use klog_model::{ABOUT_PLAIN, KLOG, LADDER, PLAIN};
 use klog_search::scenario::{scenarios, with_wrong_disks};
-use klog_search::system::System;
-use klog_search::system::network;
 use klog_search::system::scope::Scope;
 use klog_search::text;
+use klog_trace::Trace;
 use klog_trace::bounds::Bounds;
-use klog_trace::property::{Reason, violations};
-use klog_trace::trace::Start;
-use klog_trace::{Action, Connection, Envelope, MetadataVersion, Step, Trace};
+use klog_verify::account::conclusion::Violated;
+use klog_verify::annotation::{Finding, notice};
+use klog_verify::names;
+use klog_verify::paths::link::StepCode;
+use klog_verify::paths::model::{ModelSide, navigator_for};
+use klog_verify::paths::navigator::{Navigator, departure};
+use klog_verify::stories::{StoryBounds, StoryFile, stories};
 
 use super::library::{Item, Library, NavigatorCache, Story};
-use super::link::StepCode;
-use super::navigator::{CachingNavigator, Navigator, Side, departure};
 use super::{free, within};
-use crate::account::conclusion::Violated;
 use crate::config::{self, finding};
-use crate::names;
-use crate::report::{Finding, notice};
-use crate::stories::{StoryBounds, StoryFile, stories};
-
-/// A protocol within the bounds of a scenario.
-pub struct ModelSide {
-    name: String,
-    scenario: String,
-    system: System,
-}
-
-impl ModelSide {
-    /// Creates the model. `rules` is a protocol with optional faults, such as
-    /// `klog+truncate-to-hw`.
-    pub fn new(rules: &str, scenario: &str, scope: impl Into<Scope>) -> Result<Self, String> {
-        Ok(Self::of(names::protocol(rules)?, scenario, scope.into()))
-    }
-
-    pub fn of(protocol: Protocol, scenario: &str, scope: Scope) -> Self {
-        let system = System::new(protocol, scope);
-        Self { name: protocol_spec(&system.protocol), scenario: scenario.into(), system }
-    }
-}
-
-impl Side for ModelSide {
-    type State = Vec<u32>;
-
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn system(&self) -> &System {
-        &self.system
-    }
-
-    fn start(&self) -> (Vec<u32>, Start) {
-        let start = self.system.initial();
-        (start.row(), start_of(&self.system, &start))
-    }
-
-    fn enabled(&self, row: &Vec<u32>) -> Vec<Action> {
-        let mut actions = Vec::new();
-        if self.system.admits(row) {
-            self.system.enabled(&self.system.state(row), &mut actions);
-        }
-        actions
-    }
-
-    fn take(
-        &self,
-        row: &Vec<u32>,
-        action: Action,
-        step: usize,
-    ) -> Result<(Vec<u32>, Step), String> {
-        let before = self.system.state(row);
-        let outcome = self.system.step(&before, action);
-        // The field `row` is the next state, and its method `row` encodes that as ids.
-        Ok((outcome.row.row(), step_of(&self.system, step, &before, action, &outcome)))
-    }
-
-    fn fingerprint(&self, row: &Vec<u32>) -> u64 {
-        self.system.space().fingerprint(row)
-    }
-
-    fn in_flight(&self, row: &Vec<u32>) -> Vec<(Connection, Envelope)> {
-        let state = self.system.state(row);
-        network::messages(&state)
-            .map(|message| (message.connection, message.envelope.clone()))
-            .collect()
-    }
-
-    fn violation(&self, row: &Vec<u32>) -> Option<(&'static str, Reason)> {
-        violations(&self.system.view(&self.system.state(row))).next()
-    }
-
-    fn record(&self, path: &[Action], property: &str, verdict: &str) -> Trace {
-        record(&self.system, path, &Purpose { scenario: &self.scenario, property, verdict })
-    }
-}
 
 /// The model's [`Library`]: every scenario and story, under every protocol and fault.
 pub struct Models {
@@ -312,44 +229,5 @@ impl Library for Models {
     }
 }
 
-/// Formats a protocol as links and commands spell it: `NAME+FAULT+own:(RULE)`; see
-/// [`names::protocol`].
-pub fn protocol_spec(protocol: &Protocol) -> String {
-    let added = protocol.added();
-    // `klog+FAULT` would be read back without the safeguards.
-    let is_full = protocol.name == KLOG && !added.is_empty();
-    let base = if is_full { FULL_KLOG } else { &protocol.name };
-    [vec![base.to_owned()], added].concat().join("+")
-}
-
-/// Formats the protocol that a trace was recorded under, as `protocol_spec` does.
-pub fn trace_protocol_spec(trace: &Trace) -> Result<String, String> {
-    let header = &trace.header;
-    let version = names::recorded_version(trace)?;
-    // The rules of a trace imply some faults, which its header does not list. Among them
-    // are the `FORMER_RULES`, which Kafka has, and klog below metadata version 3.
-    let is_former =
-        version.rule_set().metadata.min(header.rule_set().metadata) < MetadataVersion::V3;
-    let former_rules = FORMER_RULES.iter().filter(|_| is_former);
-    // Versions 3 and 4 each lack a rule about epoch starts.
-    let of_version = if is_former { Vec::new() } else { Protocol::klog_for(trace).faults };
-    let implied = Protocol::implied_by(trace).iter().chain(former_rules).chain(&of_version);
-    let mut listed: Vec<String> = header.faults.clone();
-    listed.extend(implied.map(|fault| fault.info().name.to_owned()));
-
-    // The named protocol may have gained faults since the trace was recorded. If it has one that
-    // the trace does not list, start from `plain-isr` instead, and add the listed faults.
-    let lists_all_inherited = version.inherited.iter().all(|name| listed.contains(name));
-    let base = if lists_all_inherited { version } else { Protocol::plain() };
-    let added = listed.iter().filter(|name| !base.inherited.contains(name));
-
-    let parts: Vec<&str> = [&base.name].into_iter().chain(added).map(String::as_str).collect();
-    let protocol = names::protocol(&parts.join("+"))?;
-    Ok(protocol_spec(&protocol.with_safeguards(trace.header.rule_set().safeguards)))
-}
-
-/// Returns a navigator with the trace's protocol and bounds. Fails if the protocol is unknown.
-pub fn navigator_for(trace: &Trace) -> Result<CachingNavigator<ModelSide>, String> {
-    let side = ModelSide::new(&trace_protocol_spec(trace)?, &trace.header.scenario, trace)?;
-    Ok(CachingNavigator::new(side))
-}
+#[cfg(test)]
+mod tests;

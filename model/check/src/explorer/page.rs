@@ -29,14 +29,14 @@ use klog_show::narrator::Narration;
 use klog_show::scene::Scene;
 use klog_show::workbench::{self, Beyond, Player};
 use klog_terminal::screen::counted;
+use klog_verify::paths::comparison::Comparison;
+use klog_verify::paths::link::StepCode;
+use klog_verify::paths::navigator::{Position, Successor};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use super::CODE;
-use super::comparison::Comparison;
 use super::free::is_spent;
 use super::library::Library;
-use super::link::StepCode;
-use super::navigator::{Position, Successor};
 use super::query::{PageState, Query, percent_encode};
 
 /// How many of the last steps the watched values are shown for.

@@ -17,6 +17,17 @@ use klog_trace::action::Node;
 use klog_trace::bounds::Interleaving;
 use klog_trace::property::Property::CommittedSurvives;
 use klog_trace::usage::spelled;
+use klog_verify::account::conclusion::{Conclusion, Violated};
+use klog_verify::paths::edit;
+use klog_verify::paths::link::StepCode;
+use klog_verify::paths::navigator::{Navigator, ReplayedStep};
+use klog_verify::paths::search::{SearchResult, cancellation};
+use klog_verify::rule::Mistake;
+use klog_verify::rule::forms::Form;
+use klog_verify::rule::reading::expression;
+use klog_verify::rule::reductions::{may_hide_states, reads_hidden_field};
+use klog_verify::sweep::DEFAULT_SCENARIO;
+use klog_verify::{abort, in_force, names};
 use levelwise::panic_message;
 use maud::{Markup, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -24,19 +35,10 @@ use serde::Deserialize;
 
 use super::free::{self, Link, Obstacles};
 use super::library::{Library, Story};
-use super::link::StepCode;
 use super::models::IMPORT_PREFIX;
-use super::navigator::{Navigator, ReplayedStep};
-use super::search::{SearchResult, cancellation};
 use super::verdict::{Progress, Verdict, judge};
-use super::{CODE, PLAIN_CODE, edit, within};
-use crate::account::conclusion::{Conclusion, Violated};
-use crate::rule::Mistake;
-use crate::rule::forms::Form;
-use crate::rule::reading::expression;
-use crate::rule::reductions::{may_hide_states, reads_hidden_field};
-use crate::sweep::DEFAULT_SCENARIO;
-use crate::{config, given, names, refusal};
+use super::{CODE, PLAIN_CODE, within};
+use crate::config;
 
 /// What a link without `of` opens.
 const DEFAULT_STORY: &str = "lag-of-one-round";
@@ -244,7 +246,7 @@ impl Edit {
                 }
             };
             if let Err(panic) = catch_unwind(AssertUnwindSafe(replay)) {
-                let sentence = refusal::sentence(&panic_message(panic.as_ref()));
+                let sentence = abort::sentence(&panic_message(panic.as_ref()));
                 return Err(Mistake::Other(sentence.unwrap_or_else(|| resume_unwind(panic))));
             }
             Ok(navigator)
@@ -612,7 +614,7 @@ impl PageState {
     fn caveats(&self) -> String {
         let mut note = String::new();
         if self.navigator.bounds().interleaving == Interleaving::Merged {
-            let hidden = given::needs_full_interleaving(self.navigator.protocol());
+            let hidden = in_force::needs_full_interleaving(self.navigator.protocol());
             note.extend(hidden.map(|sentences| format!(" {sentences}")));
         }
         if self.rules == CODE {

@@ -15,23 +15,23 @@ use axum::routing::{get, post};
 use axum::{Extension, Router};
 use klog_show::workbench;
 use klog_trace::searched;
+use klog_verify::paths::loss::without_and_with_epochs;
+use klog_verify::paths::search::with_cancellation;
+use klog_verify::sweep::Stage;
+use klog_verify::traces::AnyTrace;
+use klog_verify::{abort, in_force, names};
 use levelwise::panic_message;
 use serde::Deserialize;
 use tokio::net::TcpListener;
 
 use super::library::Library;
-use super::loss::without_and_with_epochs;
 use super::page::config::form::Fields;
 use super::page::home::home;
 use super::page::{self, document, fragment, saved};
 use super::query::{PageState, Query};
 use super::recordings::Recordings;
-use super::search::with_cancellation;
 use super::verdict::{Judge, Progress, Trial, Verdict};
 use super::{free, within};
-use crate::cli::traces::AnyTrace;
-use crate::sweep::Stage;
-use crate::{given, names, refusal};
 
 const STYLE: &str = include_str!("../../assets/page.css");
 const SCRIPT: &str = include_str!("../../assets/page.js");
@@ -263,7 +263,7 @@ async fn verdict(
         }
 
         let protocol = names::protocol(&rules)?;
-        given::require_every_fault(&protocol)?;
+        in_force::require_every_fault(&protocol)?;
         // The bounds of free play are far too large to search.
         let is_searchable = scope.bounds.records < free::RECORDS;
         let own_stage = is_searchable.then(|| Stage::named(names::CUSTOM, scope));
@@ -340,7 +340,7 @@ async fn try_blocking(
         Ok(result) => return result.map_err(|why| (StatusCode::NOT_FOUND, why)),
         Err(error) => error.try_into_panic().ok(),
     };
-    match panic.and_then(|panic| refusal::sentence(&panic_message(panic.as_ref()))) {
+    match panic.and_then(|panic| abort::sentence(&panic_message(panic.as_ref()))) {
         Some(sentence) => Err((StatusCode::UNPROCESSABLE_ENTITY, sentence)),
         None => {
             Err((StatusCode::INTERNAL_SERVER_ERROR, "the page failed; see the terminal".into()))

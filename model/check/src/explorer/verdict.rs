@@ -5,12 +5,12 @@
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use klog_model::Protocol;
-use klog_search::report::walks;
-use klog_search::report::{Outcome, Report, run};
+use klog_search::report::{Outcome, Report, run, walks};
 use klog_search::scenario::by_name;
 use klog_search::system::scope::Scope;
 use klog_search::text::thousands;
@@ -18,15 +18,14 @@ use klog_search::{Checks, Files, Limits, Observer};
 use klog_terminal::parallel::threads;
 use klog_terminal::screen::{counted, listed};
 use klog_trace::property::Property::CommittedSurvives;
+use klog_verify::account::Account;
+use klog_verify::account::conclusion::{Conclusion, Violated};
+use klog_verify::paths::link::StepCode;
+use klog_verify::paths::model::ModelSide;
+use klog_verify::paths::navigator::{CachingNavigator, Navigator as _};
+use klog_verify::sweep::{self, Stage, Sweep};
+use klog_verify::{abort, epochs, in_force, vacuity};
 use levelwise::panic_message;
-
-use super::link::StepCode;
-use super::models::ModelSide;
-use super::navigator::{CachingNavigator, Navigator as _};
-use crate::account::Account;
-use crate::account::conclusion::{Conclusion, Violated};
-use crate::sweep::{self, Stage, Sweep};
-use crate::{given, question, refusal, subject};
 
 /// The limit of a search that looks only for a loss, where one is likely.
 const QUICK_STATES: u64 = 150_000;
@@ -72,7 +71,7 @@ pub fn judge(protocol: &Protocol, first_stage: Option<Stage>, progress: &Arc<Pro
         Sweep { protocol: protocol.clone(), only: None, checks: Checks::Progress, symmetry: true };
     let for_loss = Sweep { only: Some(CommittedSurvives.id()), ..sweep.clone() };
 
-    let first_stage = first_stage.or_else(|| Some(by_name(question::SCENARIO)?.into()));
+    let first_stage = first_stage.or_else(|| Some(by_name(epochs::SCENARIO)?.into()));
     let likely: Vec<Stage> = first_stage.into_iter().chain(for_loss.likely_stages()).collect();
     // The stages keep their usual sizes. The large ones, of any two failures, are left to `check
     // run`.
@@ -103,10 +102,10 @@ pub fn judge(protocol: &Protocol, first_stage: Option<Stage>, progress: &Arc<Pro
 
 /// Says why searches without a violation show too little about the changes, if they do.
 fn gap_in_pass(protocol: &Protocol, runs: &[Report]) -> Option<String> {
-    let changes: Vec<_> = protocol.added().iter().map(|part| given::replaced_by(part)).collect();
-    let why = match given::unasked(&changes, runs).first() {
+    let changes: Vec<_> = protocol.added().iter().map(|part| in_force::replaced_by(part)).collect();
+    let why = match in_force::unasked(&changes, runs).first() {
         Some(rule) => format!("But no search has asked the rule `{rule}`."),
-        None => given::needs_full_interleaving(protocol)?,
+        None => in_force::needs_full_interleaving(protocol)?,
     };
     Some(format!("No violation was found. {why}"))
 }
@@ -170,7 +169,7 @@ fn without_counterexample(runs: &[Report]) -> Verdict {
     let searches = || runs.iter().filter(|run| run.scenario != walks::SCENARIO);
     let count = counted(searches().count(), "scenario");
     let states = thousands(searches().map(|run| run.unique).sum());
-    let unchecked = match searches().next().map(subject::unchecked_invariants) {
+    let unchecked = match searches().next().map(vacuity::unchecked_invariants) {
         Some(names) if !names.is_empty() => format!(" That leaves out {}.", listed(&names)),
         _ => String::new(),
     };
@@ -188,7 +187,7 @@ fn without_counterexample(runs: &[Report]) -> Verdict {
 }
 
 fn refused(message: &str) -> Verdict {
-    Verdict::Undecided(refusal::sentence(message).unwrap_or_else(|| message.to_owned()))
+    Verdict::Undecided(abort::sentence(message).unwrap_or_else(|| message.to_owned()))
 }
 
 /// The work on one verdict.

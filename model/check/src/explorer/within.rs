@@ -5,9 +5,8 @@
 use klog_search::system::scope::Scope;
 use klog_trace::Elections;
 use klog_trace::bounds::Bounds;
+use klog_verify::names;
 use serde_json::{Map, Value};
-
-use crate::names;
 
 /// With this in front, the word is the name of a scenario.
 pub const PREFIX: &str = "own.";

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use klog_check::explorer::verdict::{Verdict, judge};
-use klog_check::rule::forms::Form;
-use klog_check::sweep::{DEFAULT_SCENARIO, Stage, Sweep, hits};
-use klog_check::{names, subject};
 use klog_search::report::{self, Report, WalkFigures};
 use klog_search::{Checks, Files, Limits};
-
 use klog_support::{exit, run, sized, unwrapped};
+use klog_verify::rule::forms::Form;
+use klog_verify::sweep::{DEFAULT_SCENARIO, Stage, Sweep, hits};
+use klog_verify::{names, vacuity};
 
 const BEYOND_REACH: &str = "truncation_on_following: if leo > 4000 then hw else leo";
 
@@ -193,7 +192,7 @@ fn a_case_that_no_walk_reaches_is_vacuous_even_if_another_acts() {
     {
         let run = walked(rule, 2);
         assert!(figures(&run).acted > Some(0));
-        let reason = subject::vacuity(&run).unwrap();
+        let reason = vacuity::vacuity(&run).unwrap();
         assert!(reason.contains(facts) && reason.contains("no walk reached"), "{reason}");
     }
 }

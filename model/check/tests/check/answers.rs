@@ -1,12 +1,11 @@
 //! A counterexample is a table and a verdict that says one thing, in Kafka's words.
 
-use klog_check::account::GUARANTEE;
 use klog_model::fault::Fault;
+use klog_support::{exit, read, run, unwrapped};
 use klog_terminal::screen::WIDTH;
 use klog_trace::progress::PROGRESS;
 use klog_trace::property::Property;
-
-use klog_support::{exit, read, run, unwrapped};
+use klog_verify::account::GUARANTEE;
 
 /// The most lines of a counterexample with up to [`STEPS`] steps.
 const LINES: usize = 35;

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use klog_check::cases::{self, Case, Coverage, cases};
-use klog_check::scripts::scripts;
 use klog_model::fault::{Detection, Fault};
-
 use klog_support::{files, read, root};
+use klog_verify::cases::{self, Case, Coverage, cases};
+use klog_verify::scripts::scripts;
 
 const LONGEST_TITLE: usize = 90;
 

@@ -3,15 +3,14 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use klog_check::change::{Change, Finding, compare};
-use klog_check::names;
-use klog_check::sweep::Sweep;
 use klog_search::report::{self, Report};
 use klog_search::{Checks, Files, Limits, scenario};
+use klog_support::{exit, run_in, unwrapped};
+use klog_verify::change::{Change, Finding, compare};
+use klog_verify::names;
+use klog_verify::sweep::Sweep;
 use serde_json::Value;
 use tempfile::tempdir;
-
-use klog_support::{exit, run_in, unwrapped};
 
 const LOSS: &str = "committed-survives";
 

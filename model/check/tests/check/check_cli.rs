@@ -309,7 +309,7 @@ fn the_lists_name_what_there_is() {
     for (what, count) in [
         ("faults", Fault::ALL.len()),
         ("properties", PROGRESS.len() + Witness::TABLE.len() + Property::ALL.len()),
-        ("cases", klog_check::cases::cases().count()),
+        ("cases", klog_verify::cases::cases().count()),
         ("scenarios", scenarios().len() + with_wrong_disks().len()),
         ("actions", klog_trace::ActionKind::NAMES.len()),
         ("traces", traces().iter().filter(|(file, _)| is_listed(file)).count()),
@@ -379,7 +379,7 @@ fn the_standard_suite_passes_takes_every_action_and_keeps_its_counts() {
         _ => line(run),
     });
     let lines: Vec<String> = [columns.join(",")].into_iter().chain(counted).collect();
-    let file = "model/check/state-counts.csv";
+    let file = "model/verify/state-counts.csv";
     if has_every_state {
         golden(file, &(lines.join("\n") + "\n"));
     }

@@ -1,16 +1,15 @@
 //! Rules that read log ends or a broker's id: their verdicts, and the reductions that they break.
 
-use klog_check::{names, prove};
 use klog_model::actor_model;
 use klog_model::controller::{initial, may_lead};
 use klog_model::node::{NodeActor, Outbox};
 use klog_model::rules::LogEnd;
+use klog_support::{CommandResult, exit, read, run, unwrapped};
 use klog_trace::bounds::Bounds;
 use klog_trace::view::Role;
 use klog_trace::{BrokerView, Record};
+use klog_verify::{names, prove};
 use serde_json::{Value, json};
-
-use klog_support::{CommandResult, exit, read, run, unwrapped};
 
 /// A record is committed when a quorum has it.
 const QUORUM: &str = "advanced_hw: max(hw, quorum_leo)";

@@ -5,23 +5,23 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use klog_check::explorer::library::Library as _;
-use klog_check::explorer::link::StepCode;
-use klog_check::explorer::models::{Models, navigator_for};
-use klog_check::explorer::navigator::Navigator as _;
+use klog_check::explorer::models::Models;
 use klog_check::explorer::query::address_of_path;
 use klog_check::explorer::within;
 use klog_model::fault::Fault;
 use klog_search::system::scope::Scope;
 use klog_show::lanes::lanes_text;
 use klog_show::scene::Scene;
+use klog_support::{Explorer, read, root, run, sized, unwrapped};
 use klog_trace::bounds::{Bounds, Budget, Elr, Unclean};
 use klog_trace::{Acks, Action, Elections, Trace, World as _};
+use klog_verify::paths::link::StepCode;
+use klog_verify::paths::model::navigator_for;
+use klog_verify::paths::navigator::Navigator as _;
 use levelwise::walks::Random;
 use tempfile::TempDir;
 
 use crate::explorer::{address, between};
-use klog_support::{Explorer, sized};
-use klog_support::{read, root, run, unwrapped};
 
 const LOSS_BY_WRONG_DISK: &str = "traces/diverge/trust-own-disk.jsonl";
 const STALL: &str = "traces/diverge/no-hw-after-revert.jsonl";

@@ -4,18 +4,16 @@
 
 use std::fs;
 
-use klog_check::account::blame::Blame;
-use klog_check::explorer::link::StepCode;
-use klog_check::explorer::models::navigator_for;
-use klog_check::explorer::navigator::Navigator as _;
-use klog_check::question;
+use klog_support::process::eventually;
+use klog_support::{Explorer, binary, committed, exit, installed, read, run, unwrapped};
 use klog_trace::property::Property;
 use klog_trace::{Action, Connection, Trace};
+use klog_verify::account::blame::Blame;
+use klog_verify::epochs;
+use klog_verify::paths::link::StepCode;
+use klog_verify::paths::model::navigator_for;
+use klog_verify::paths::navigator::Navigator as _;
 use tempfile::TempDir;
-
-use klog_support::Explorer;
-use klog_support::process::eventually;
-use klog_support::{binary, committed, exit, installed, read, run, unwrapped};
 
 const FETCH: Action = Action::DeliverFetch { from: 2, to: 1, connection: Connection::Open };
 const START: &str = "/?of=one-crash&rules=klog";
@@ -204,7 +202,7 @@ fn the_verdicts_of_two_tabs_both_finish() {
 fn the_saved_page_is_that_of_the_export_and_keeps_a_rule_as_text() {
     let explorer = Explorer::start("check");
     let saved = explorer.body("/save?of=without-epochs");
-    let exported = run("check", &["export", question::TRACE_WITHOUT_EPOCHS, "--to", "html"]).out;
+    let exported = run("check", &["export", epochs::TRACE_WITHOUT_EPOCHS, "--to", "html"]).out;
     assert_eq!(
         between(&saved, "<body>", "\"appendix\""),
         between(&exported, "<body>", "\"appendix\"")
@@ -511,13 +509,13 @@ fn the_first_page_answers_the_question_before_the_stories_and_the_gaps() {
 
     // The page quotes the number of states that a search really finds.
     let searched =
-        run("check", &["run", "--scenario", question::SCENARIO, "--protocol=plain-isr", "-v"]).out;
+        run("check", &["run", "--scenario", epochs::SCENARIO, "--protocol=plain-isr", "-v"]).out;
     let states = between(&searched, "exhausted: ", " states");
     assert_eq!(states, "215,462", "the manual quotes this count");
     assert!(page.contains(&format!(" in all {states} states")), "{page}");
 
     // Both buttons play the trace that `check` prints by default. Only the first ends in data loss.
-    let printed = Trace::parse(&read(question::TRACE_WITHOUT_EPOCHS)).expect("a trace");
+    let printed = Trace::parse(&read(epochs::TRACE_WITHOUT_EPOCHS)).expect("a trace");
     let way = format!("&way={}", StepCode::encode(&StepCode::path(&printed.steps)));
     let loses = |button: &str| {
         let link = format!("/?{}", between(button, "/?", "&amp;play=on").replace("&amp;", "&"));

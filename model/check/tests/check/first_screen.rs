@@ -7,13 +7,12 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use klog_check::question::{TRACE_WITH_EPOCHS, TRACE_WITHOUT_EPOCHS};
-use klog_terminal::screen::{LINES, WIDTH};
-use serde_json::Value;
-use tempfile::tempdir;
-
 use klog_support::process::Process;
 use klog_support::{CommandResult, binary, exit, golden, installed, root, run};
+use klog_terminal::screen::{LINES, WIDTH};
+use klog_verify::epochs::{TRACE_WITH_EPOCHS, TRACE_WITHOUT_EPOCHS};
+use serde_json::Value;
+use tempfile::tempdir;
 
 /// The flags that end every search at once.
 const BOUNDED: [&str; 2] = ["--max-states", "1"];
@@ -35,7 +34,7 @@ fn commands(mut check: Command) -> Vec<String> {
 #[test]
 #[ignore = "slow"]
 fn the_suite_runs_on_request_and_for_every_machine_format() {
-    let searches = klog_check::suite::standard().len();
+    let searches = klog_verify::suite::standard().len();
     let bounded = |flags: &[&str]| run("check", &[&BOUNDED[..], flags].concat());
 
     let ran = bounded(&["--suite", "ci"]);
@@ -68,7 +67,7 @@ fn the_summary_of_the_suite_fits_on_the_first_screen() {
 fn the_verbose_table_has_every_search_and_fits() {
     let out = run("check", &[&BOUNDED[..], &["--verbose"]].concat()).out;
     assert!(out.lines().all(|line| line.chars().count() <= WIDTH), "{out}");
-    assert_eq!(out.matches("not finished:").count(), klog_check::suite::standard().len(), "{out}");
+    assert_eq!(out.matches("not finished:").count(), klog_verify::suite::standard().len(), "{out}");
 }
 
 #[test]

@@ -9,14 +9,13 @@ use std::fs;
 
 use klog_check::cli::formats::{Document, Line};
 use klog_check::cli::suite::SuiteFile;
-use klog_check::protocol_file::{ProtocolFile, SHIPPED};
+use klog_support::{exit, files, golden, read, run};
 use klog_trace::trace::{Header, Start, Step};
+use klog_verify::protocol_file::{ProtocolFile, SHIPPED};
 use roxmltree::Node;
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde_json::{Value, json};
-
-use klog_support::{exit, files, golden, read, run};
 
 // Commands whose search finds a loss, is cut short, or has no end.
 const LOSS: [&str; 5] = ["run", "--scenario", "one-crash", "--protocol", "kafka-0.10"];

@@ -5,13 +5,14 @@
 use klog_check::explorer::free::{
     Link, Obstacles, RECORDS, SCENARIO, automatic, bounds, exposed_follower,
 };
-use klog_check::explorer::link::StepCode;
-use klog_check::explorer::models::{ModelSide, Models};
-use klog_check::explorer::navigator::{CachingNavigator, Navigator as _};
+use klog_check::explorer::models::Models;
 use klog_check::explorer::query::{PageState, Query};
 use klog_show::scene::Scene;
 use klog_support::sized;
 use klog_trace::{Action, World as _};
+use klog_verify::paths::link::StepCode;
+use klog_verify::paths::model::ModelSide;
+use klog_verify::paths::navigator::{CachingNavigator, Navigator as _};
 
 /// More steps than the cluster takes to settle after a failure.
 const LONG: usize = 60;

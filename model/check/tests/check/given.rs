@@ -2,20 +2,19 @@
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
-use klog_check::names;
-use klog_check::rule::facts::Gives;
-use klog_check::rule::forms::Form;
-use klog_check::rule::reading::expression;
-use klog_check::sweep::Sweep;
 use klog_model::Protocol;
 use klog_model::fault::Fault;
 use klog_search::report::{self, Job};
 use klog_search::{Checks, Files, Limits};
+use klog_support::{exit, run, run_in, unwrapped};
 use klog_trace::property::{Kind, Property};
+use klog_verify::names;
+use klog_verify::rule::facts::Gives;
+use klog_verify::rule::forms::Form;
+use klog_verify::rule::reading::expression;
+use klog_verify::sweep::Sweep;
 use serde_json::Value;
 use tempfile::tempdir;
-
-use klog_support::{exit, run, run_in, unwrapped};
 
 /// Runs `check run` with these flags and rules. Returns the exit code and all output.
 fn check(flags: &str, rules: &[&str]) -> (i32, String) {
@@ -135,7 +134,7 @@ fn two_faults_are_accepted_only_if_both_are_in_force() {
             Some(form) => expression(&protocol, form).as_deref() == Some(line),
             None => one == other || other.info().lines.iter().all(|(its, _)| its != rule),
         };
-        let is_accepted = klog_check::given::require_every_fault(&protocol).is_ok();
+        let is_accepted = klog_verify::in_force::require_every_fault(&protocol).is_ok();
         let has_both = one.info().lines.iter().all(is_in_force) || other.combines().contains(&one);
         assert_eq!(is_accepted, has_both, "{one:?}, {other:?}");
         refused += usize::from(!is_accepted);

@@ -1,28 +1,29 @@
 //! The Explorer never contradicts itself, and every front end gives the same account of a loss.
 
-use klog_check::account::{self, Account};
 use klog_check::explorer::library::Library as _;
-use klog_check::explorer::link::StepCode;
-use klog_check::explorer::models::{Models, navigator_for};
-use klog_check::explorer::navigator::Navigator as _;
+use klog_check::explorer::models::Models;
 use klog_check::explorer::page::fragment;
 use klog_check::explorer::query::{PageState, Query};
-use klog_check::explorer::search::SearchResult;
-use klog_check::question::{TRACE_WITH_EPOCHS, TRACE_WITHOUT_EPOCHS};
-use klog_check::report::Finding;
 use klog_search::system::System;
 use klog_show::ending::Ending;
 use klog_show::narrator::Narration;
 use klog_show::scene::Scene;
 use klog_trace::bounds::Bounds;
 use klog_trace::{ClusterView, Role, Trace, World as _};
+use klog_verify::account::{self, Account};
+use klog_verify::annotation::Finding;
+use klog_verify::epochs::{TRACE_WITH_EPOCHS, TRACE_WITHOUT_EPOCHS};
+use klog_verify::paths::link::StepCode;
+use klog_verify::paths::model::navigator_for;
+use klog_verify::paths::navigator::Navigator as _;
+use klog_verify::paths::search::SearchResult;
 
 fn models() -> Models {
     Models::new("one-crash", Bounds::NOTHING)
 }
 
 fn stored(path: &str) -> Trace {
-    klog_check::cli::traces::read_trace(path.as_ref()).unwrap()
+    klog_verify::traces::load(path.as_ref()).unwrap()
 }
 
 /// Returns the names of the stories, and of the trace that answers the main question.
@@ -253,7 +254,7 @@ fn what_becomes_of_the_copies_follows_from_the_rules() {
     ] {
         let trace = stored(trace);
         let actions: Vec<_> = trace.steps.iter().map(|step| step.action).collect();
-        let system = System::new(klog_check::names::protocol(rules).unwrap(), &trace);
+        let system = System::new(klog_verify::names::protocol(rules).unwrap(), &trace);
         let account = account::of_path(&system, &actions).unwrap();
         let lost = account.row(klog_show::account::LOST).unwrap();
         assert!(lost.contains(said), "{rules}: {lost}");

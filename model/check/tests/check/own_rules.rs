@@ -4,21 +4,21 @@ use std::fs;
 use std::sync::Arc;
 
 use klog_check::cli::formats::{Format, Results};
-use klog_check::cli::verdict::Criterion;
 use klog_check::explorer::models::Models;
 use klog_check::explorer::page::document;
 use klog_check::explorer::query::{PageState, Query};
-use klog_check::names;
-use klog_check::refusal::is_endless;
-use klog_check::rule::samples;
 use klog_model::fault::Detection;
 use klog_search::{Files, Limits};
+use klog_support::{exit, run, run_in};
 use klog_trace::bounds::Bounds;
+use klog_verify::abort::is_endless;
+use klog_verify::names;
+use klog_verify::rule::samples;
+use klog_verify::verdict::Criterion;
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
 use crate::check_cli::{MEASURED, refused};
-use klog_support::{exit, run, run_in};
 
 /// A rule that lets a follower join the ISR one record too early.
 const LOSES: &str = "joins: leo + 1 >= hw and eligible";
@@ -135,7 +135,7 @@ fn the_explorer_takes_one_line_after_another() {
 
 #[test]
 fn a_panic_of_a_rule_in_rust_is_an_internal_error() {
-    let mut job = klog_check::suite::suite()[0].job();
+    let mut job = klog_verify::suite::suite()[0].job();
     job.protocol = job.protocol.with_own("bug", |rules| {
         rules.waits = Arc::new(|_, _| panic!("a bug"));
     });

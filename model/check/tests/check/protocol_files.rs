@@ -2,10 +2,9 @@
 
 use std::fs;
 
-use klog_check::names;
-use tempfile::{TempDir, tempdir};
-
 use klog_support::{CommandResult, exit, run_in, run_in_shell, unwrapped};
+use klog_verify::names;
+use tempfile::{TempDir, tempdir};
 
 /// A protocol file with one fault and one rule. Each `source` says where the user found it.
 const FILE: &str = r#"{

@@ -1,15 +1,12 @@
 //! `check run` with a changed rule and no scenario tries one scenario after another.
 
-use klog_check::sweep::{DEFAULT_SCENARIO, Stage, Sweep, hits, size};
 use klog_model::Protocol;
 use klog_model::fault::{Detection, Fault};
-use klog_search::report;
-use klog_search::scenario;
-use klog_search::{Checks, Files, Goal, Limits};
+use klog_search::{Checks, Files, Goal, Limits, report, scenario};
+use klog_support::{exit, run, run_in, sized, unwrapped};
+use klog_verify::sweep::{DEFAULT_SCENARIO, Stage, Sweep, hits, size};
 use serde_json::Value;
 use tempfile::tempdir;
-
-use klog_support::{exit, run, run_in, sized, unwrapped};
 
 fn sweep(faults: &[Fault]) -> Sweep {
     Sweep {
@@ -54,7 +51,7 @@ fn the_default_scenario_comes_first_and_then_every_standard_one_by_size() {
         (scenarios[0].name, scenarios.len()),
         (DEFAULT_SCENARIO, scenario::standard().len() + 1)
     );
-    assert!(scenarios.iter().any(|scenario| scenario.name == klog_check::question::SCENARIO));
+    assert!(scenarios.iter().any(|scenario| scenario.name == klog_verify::epochs::SCENARIO));
     assert!(scenarios[1..].is_sorted_by_key(|scenario| size(scenario.name, "klog")));
     assert!(size("fast-failover", "klog") < 2_000 && size("three-power", "klog") > 2_000_000);
 }

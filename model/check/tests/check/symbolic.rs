@@ -6,14 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-use klog_check::cli::verdict::Criterion;
-use klog_check::{names, refusal};
 use klog_search::job::{Job, Method};
 use klog_search::report::{self, Report};
 use klog_search::{DISAGREEMENT, Files, Limits, scenario};
-use serde_json::Value;
-
 use klog_support::{exit, run, sized};
+use klog_verify::verdict::Criterion;
+use klog_verify::{abort, names};
+use serde_json::Value;
 
 /// A search that is far too large to finish in a test.
 const ENDLESS: &str = "--brokers 3 --records 3 --failures 4 --engine symbolic";
@@ -129,7 +128,7 @@ fn with_panics(times: usize, message: &'static str) -> Report {
 #[test]
 fn a_disagreement_between_the_engines_is_an_internal_failure() {
     for message in ["planted", DISAGREEMENT] {
-        let report = refusal::review(with_panics(1, message)).unwrap();
+        let report = abort::review(with_panics(1, message)).unwrap();
         let notes = klog_search::text::notes(&report);
         assert!(notes.contains(DISAGREEMENT) && notes.contains(message), "{notes}");
 

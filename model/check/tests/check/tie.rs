@@ -1,8 +1,6 @@
 //! Checks the proof's steps against the model's transitions. These are not unit tests, because the
 //! slow ones need the build in which the proof is optimised.
 
-use klog_check::names;
-use klog_check::prove::{KLOG, PLAIN, UNTIED_STEP, changes, models_of_every_step, spec, spec_of};
 use klog_model::Protocol;
 use klog_model::fault::{Detection, Fault};
 use klog_proof::spec::Spec;
@@ -13,6 +11,8 @@ use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_trace::bounds::Bounds;
 use klog_trace::property::Property::CandidatesComplete;
+use klog_verify::names;
+use klog_verify::prove::{KLOG, PLAIN, UNTIED_STEP, changes, models_of_every_step, spec, spec_of};
 
 /// A model with epoch starts and objections, unless a fault removes them.
 fn shipped(faults: &[Fault], bounds: Bounds) -> System {

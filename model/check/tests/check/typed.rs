@@ -4,13 +4,12 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
 
-use klog_check::cli::traces::{load, story};
-use klog_check::stories::stories;
+use klog_support::{CommandResult, exit, read, run_in};
 use klog_trace::check_header;
+use klog_verify::stories::stories;
+use klog_verify::traces::{load, story};
 use serde_json::{Value, json};
 use tempfile::{TempDir, tempdir};
-
-use klog_support::{CommandResult, exit, read, run_in};
 
 /// A folder with a file of each kind.
 fn folder() -> TempDir {

@@ -3,7 +3,7 @@
 //!
 //! The reductions follow the rules that check epochs, so a message that a faulty one would act on
 //! is kept. Five other rules can be changed to act on a stale message, which only full interleaving
-//! then keeps. `model/check/src/rule/reductions.rs` finds the changes that need it.
+//! then keeps. `model/verify/src/rule/reductions.rs` finds the changes that need it.
 //!
 //! A message is *stale* if neither it nor its response can have an effect any more. A response is
 //! *idle* if it only makes the follower fetch again.

@@ -98,7 +98,7 @@ fn no_text_in_the_diagram_of_any_story_overlaps_or_is_clipped() {
         chromium.eval("[...document.querySelectorAll('.stories a')].map(link => link.href)");
     let stories: Vec<&str> =
         stories.as_array().expect("links").iter().filter_map(|link| link.as_str()).collect();
-    assert_eq!(stories.len(), klog_check::stories::stories().len());
+    assert_eq!(stories.len(), klog_verify::stories::stories().len());
 
     for (story, step) in stories.iter().flat_map(|story| [(story, 0), (story, 99)]) {
         chromium.open(&format!("{story}&at={step}"));

@@ -3,12 +3,12 @@
 //! These pages use the first scenario and the first protocol.
 
 use klog_check::explorer::library::Library as _;
-use klog_check::explorer::link::StepCode;
 use klog_check::explorer::models::Models;
 use klog_check::explorer::page::fragment;
 use klog_check::explorer::query::{PageState, Query};
 use klog_search::scenario::scenarios;
 use klog_trace::{Action, Connection};
+use klog_verify::paths::link::StepCode;
 
 /// A page with its own state cache.
 pub struct Page {

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use klog_check::prove::KLOG;
 use klog_drill::drill::Drill;
 use klog_model::Protocol;
 use klog_model::fault::Fault;
@@ -12,6 +11,7 @@ use klog_mutants::{UNWATCHED, VARIABLE, enable, with};
 use klog_sim::report::Kind;
 use klog_sim::simulator::{self, Plan};
 use klog_support::{CommandResult, binary, exit, installed};
+use klog_verify::prove::KLOG;
 use serde_json::Value;
 
 use crate::regressions::{CASES, REGRESSIONS, Regression};

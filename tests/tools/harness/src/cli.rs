@@ -17,10 +17,10 @@ pub mod verdict;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use klog_check::refusal;
 use klog_settings::command_line;
 use klog_terminal::ticker;
 use klog_trace::usage::print_error;
+use klog_verify::abort;
 
 use shared::{INTERNAL, USAGE};
 
@@ -82,7 +82,7 @@ pub fn main() -> ExitCode {
 
     // `guard` catches panics. It returns a sentence for one that the user's input has caused, such
     // as an epoch that overflows under a fault, and `None` for any other.
-    ExitCode::from(match refusal::guard(|| run(&args)) {
+    ExitCode::from(match abort::guard(|| run(&args)) {
         Ok(code) => code,
         Err(Some(sentence)) => {
             print_error(&format!("conform: {sentence}"));

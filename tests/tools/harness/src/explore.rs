@@ -7,15 +7,15 @@ use std::sync::Arc;
 
 use klog::storage::disk::MemDisk;
 use klog_check::explorer::library::{Item, Library, NavigatorCache, Story};
-use klog_check::explorer::models::{ModelSide, Models};
-use klog_check::explorer::navigator::{Navigator, Side};
+use klog_check::explorer::models::Models;
 use klog_conform::adapter::{AdapterError, Cluster};
+use klog_conform::lockstep::discarded;
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_trace::trace::Start;
 use klog_trace::{Action, ClusterView, Connection, Envelope, Step, Trace};
-
-use klog_conform::lockstep::discarded;
+use klog_verify::paths::model::ModelSide;
+use klog_verify::paths::navigator::{Navigator, Side};
 
 /// The name of the real code in the protocol menu and in links.
 pub const CODE: &str = klog_check::explorer::CODE;

@@ -6,8 +6,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use klog_check::cli::traces as embedded;
 use klog_trace::Trace;
+use klog_verify::traces as embedded;
 
 /// The subfolders that `cargo xtask record` writes.
 const FOLDERS: [&str; 3] = ["conform", "core", "diverge"];

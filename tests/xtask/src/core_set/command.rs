@@ -120,7 +120,7 @@ fn chosen_scenarios(names: &[String]) -> Result<Vec<Scenario>, String> {
     names
         .iter()
         .filter(|name| *name != SHIPPED)
-        .map(|name| klog_check::names::scenario(name))
+        .map(|name| klog_verify::names::scenario(name))
         .collect()
 }
 

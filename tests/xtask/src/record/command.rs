@@ -6,12 +6,12 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::PathBuf;
 
-use crate::record::{Entry, TraceFile, catalogue};
-use klog_trace::Trace;
-
 use klog_check::cli::saving::write_atomically;
-use klog_check::cli::traces::{FOLDERS, traces_in};
 use klog_terminal::exit::{self, CommandResult, UsageError};
+use klog_trace::Trace;
+use klog_verify::traces::{FOLDERS, traces_in};
+
+use crate::record::{Entry, TraceFile, catalogue};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -2,13 +2,13 @@
 //!
 //! Broker 1 leads at first.
 
-use klog_check::scripts::{Script, apply, fetch, produce, response};
 use klog_model::Protocol;
 use klog_model::fault::Fault;
 use klog_trace::bounds::{Bounds, Interleaving};
 use klog_trace::property::Property;
 use klog_trace::witness::Witness;
 use klog_trace::{Acks, Action, Connection, Elections};
+use klog_verify::scripts::{Script, apply, fetch, produce, response};
 
 /// Scripts in which `klog` loses records in a way that no recovery rule can prevent, and violations
 /// of its former rules. The last two take too many failures for a quick search.

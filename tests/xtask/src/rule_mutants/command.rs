@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use klog_search::Limits;
+use klog_terminal::exit::{self, CommandResult};
+use klog_terminal::parallel::{parallel_map, threads};
+use klog_verify::names;
+use serde_json::json;
+
 use crate::rule_mutants::evaluate::{Outcome, SCENARIOS, STATES, Verdict, evaluate};
 use crate::rule_mutants::survivors::reason;
 use crate::rule_mutants::{Mutant, page};
-use klog_search::Limits;
-use serde_json::json;
-
-use klog_check::names;
-use klog_terminal::exit::{self, CommandResult};
-use klog_terminal::parallel::{parallel_map, threads};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

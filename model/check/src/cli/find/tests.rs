@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 
 use clap::Parser;
 use klog_trace::ClusterView;
+use klog_verify::rule::reductions::HIDDEN_FIELDS;
 use levelwise::fingerprint::of_value;
 use serde_json::{Value, json};
 
 use super::*;
 use crate::cli::model_args::ModelArgs;
-use crate::rule::reductions::HIDDEN_FIELDS;
 
 /// A limit that no search in these tests reaches.
 const ALL_STATES: usize = 1 << 22;

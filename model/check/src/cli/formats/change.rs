@@ -6,12 +6,12 @@ use klog_model::KAFKA;
 use klog_search::report::Report;
 use klog_search::text::{self, counted};
 use klog_terminal::screen::{paragraphs, wrap};
+use klog_verify::account::cause::gap_title;
+use klog_verify::change::{Change, Finding};
 
 use super::Results;
 use super::run::{only_walked, recorded, steps};
 use super::suite::table;
-use crate::account::cause::gap_title;
-use crate::change::{Change, Finding};
 use crate::cli::answer::{Detail, answer_among, shortfall, simplified};
 use crate::cli::counterexample;
 

@@ -7,12 +7,12 @@ use klog_search::system::scope::Scope;
 use klog_search::text::{self, thousands};
 use klog_terminal::screen::{paragraphs, wrap};
 use klog_trace::bounds::{Budget, Clock};
+use klog_verify::sweep::answering;
+use klog_verify::verdict::Criterion;
 
 use super::run::{recorded, shown_row, steps, untried};
 use crate::cli::answer::{Detail, answer_among, exempt, has_unknown_violation};
 use crate::cli::counterexample;
-use crate::cli::verdict::Criterion;
-use crate::sweep::answering;
 
 /// Formats the searches, which all have the same total and the same cluster.
 pub fn text(runs: &[Report], verbose: bool) -> String {

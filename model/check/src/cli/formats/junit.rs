@@ -5,11 +5,11 @@ use klog_search::report::{Outcome, Report, Row};
 use klog_search::text;
 use klog_terminal::ci::{Case, CaseResult, Suite, junit};
 use klog_trace::property::{Kind, Property};
+use klog_verify::verdict::{RowStatus, Verdict};
 
 use super::{Results, title, verdict};
 use crate::cli::answer::{answer, shortfall};
 use crate::cli::counterexample::counterexample;
-use crate::cli::verdict::{RowStatus, Verdict};
 
 /// The test case that does not pass if the search was incomplete or vacuous.
 const SEARCH: &str = "search";

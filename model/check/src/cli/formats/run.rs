@@ -3,17 +3,21 @@
 use std::fmt::Write as _;
 
 use klog_model::fault::{Detection, Fault};
-use klog_search::report::walks;
-use klog_search::report::{Outcome, Report, Row};
+use klog_search::report::{Outcome, Report, Row, walks};
 use klog_search::text::{self, counted};
 use klog_terminal::screen::{next_command, paragraphs, wrap};
 use klog_trace::bounds::Elr;
 use klog_trace::property::Kind;
 use klog_trace::property::Property::{AcknowledgedHonestly, CommittedSurvives, OneCopySuffices};
+use klog_verify::account::GUARANTEE;
+use klog_verify::in_force::MERGED_STEPS;
+use klog_verify::suite;
+use klog_verify::sweep::{decisive, hits, new_loss};
+use klog_verify::vacuity::{unasked_rules, with_failures};
+use klog_verify::verdict::{Criterion, Verdict};
 
 use super::Results;
 use super::suite::table;
-use crate::account::GUARANTEE;
 use crate::cli::answer::{
     Detail, activity, adds_no_loss, answer_among, asks_for_one_property, blame, causes, exempt,
     guarantee_holds, invariants_that_hold, known_losses, left_out, needs_full_interleaving,
@@ -22,11 +26,6 @@ use crate::cli::answer::{
 use crate::cli::counterexample::{self, counterexample, follow_up_commands, in_model_terms};
 use crate::cli::invocation::Invocation;
 use crate::cli::model_args::protocol_flags;
-use crate::cli::verdict::{Criterion, Verdict};
-use crate::given::MERGED_STEPS;
-use crate::subject::{unasked_rules, with_failures};
-use crate::suite;
-use crate::sweep::{decisive, hits, new_loss};
 
 const WITHOUT_ELR: &str = "Without the ELR a power loss can lose a record under any rules. So \
     power losses were NOT tried where the unchanged rules fail in the same steps.";

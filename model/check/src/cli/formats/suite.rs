@@ -6,13 +6,13 @@ use klog_search::report::{Report, Row};
 use klog_search::text::{self, align, thousands};
 use klog_terminal::screen::{column, terminal_width, wrap};
 use klog_trace::property::Property::CommittedSurvives;
+use klog_verify::account::GUARANTEE;
+use klog_verify::names;
+use klog_verify::verdict::Verdict;
 
 use super::title;
-use crate::account::GUARANTEE;
 use crate::cli::answer::{causes, findings};
 use crate::cli::counterexample::{self, counterexample};
-use crate::cli::verdict::Verdict;
-use crate::names;
 
 /// Formats the table of runs, the trace of one loss, and the totals.
 pub fn text(runs: &[Report], verdict: Verdict) -> String {

@@ -1,11 +1,11 @@
 //! The other modes of `check prove`: `--list`, `--tie`, `--audit` and `--fixes`.
 
 use std::cmp::Reverse;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
-use klog_model::FORMER_RULES;
-use klog_model::Protocol;
 use klog_model::rules::Rules;
+use klog_model::{FORMER_RULES, Protocol};
 use klog_proof::obligation::Obligation;
 use klog_proof::spec::Spec;
 use klog_proof::tie::{self, Tie};
@@ -17,14 +17,14 @@ use klog_search::text::{counted, thousands};
 use klog_terminal::exit::{self, CommandResult, UsageError};
 use klog_terminal::parallel::parallel_map;
 use klog_terminal::screen::wrap;
+use klog_verify::names;
+use klog_verify::prove::fixes::{GAPS, kafka_without_gaps};
+use klog_verify::prove::{Prover, UNTIED_STEP, changes, models_of_every_step, spec_of};
+use klog_verify::sweep::size;
 
 use super::obstacles;
 use crate::cli::counterexample::counterexample;
 use crate::cli::progress::Counter;
-use crate::names;
-use crate::prove::fixes::{GAPS, kafka_without_gaps};
-use crate::prove::{Prover, UNTIED_STEP, changes, models_of_every_step, spec_of};
-use crate::sweep::size;
 
 /// Lists the proof's steps, the clauses of its invariant, and the rules that it does not cover.
 pub fn list(spec: &Spec) -> String {

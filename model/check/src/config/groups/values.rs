@@ -5,6 +5,7 @@ use std::mem::take;
 
 use klog_model::KLOG;
 use klog_trace::usage::spelled;
+use klog_verify::names::shown;
 
 use super::{Group, Resolver, UNKNOWN};
 use crate::config::evidence::{Fact, Origin, Spot, Target};
@@ -12,7 +13,6 @@ use crate::config::input::is_over_limit;
 use crate::config::internal;
 use crate::config::settings::{Key, MAX_REPLICAS};
 use crate::config::sources::{BY_REASSIGNMENT, BY_TOOL, Features, Partition, Stated, safety};
-use crate::names::shown;
 
 /// The values that one setting has in the nodes or files that decide it.
 #[derive(Default)]

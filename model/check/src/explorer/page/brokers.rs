@@ -8,12 +8,12 @@ use klog_show::text;
 use klog_trace::action::Node;
 use klog_trace::bounds::Budget;
 use klog_trace::{Action, World as _};
+use klog_verify::paths::link::StepCode;
+use klog_verify::paths::navigator::{Position, Successor};
 use maud::{Markup, PreEscaped, html};
 
 use super::next::warning;
 use crate::explorer::free::Obstacles;
-use crate::explorer::link::StepCode;
-use crate::explorer::navigator::{Position, Successor};
 use crate::explorer::query::PageState;
 
 /// Draws the cluster. An invisible button over each broker's row opens a popover, which needs no

@@ -8,6 +8,9 @@ use klog_show::account::with_code;
 use klog_show::text::capitalized;
 use klog_terminal::parallel::threads;
 use klog_terminal::screen::counted;
+use klog_verify::names;
+use klog_verify::paths::link::StepCode;
+use klog_verify::paths::search::cancellation;
 use maud::{Markup, html};
 
 use super::{menus, shell};
@@ -20,10 +23,7 @@ use crate::config::{
     Analysis, DEFAULT_FAILURES, Depth, Question, Row, analyse, scenario_name, text,
 };
 use crate::explorer::library::Library;
-use crate::explorer::link::StepCode;
 use crate::explorer::query::percent_encode;
-use crate::explorer::search::cancellation;
-use crate::names;
 use form::{FAILURES, Fields};
 
 const TITLE: &str = "What can my configuration lose?";

@@ -8,16 +8,16 @@ use klog_show::scene::Scene;
 use klog_show::text::capitalized;
 use klog_trace::action::Node;
 use klog_trace::{Action, ClusterView, World as _};
+use klog_verify::epochs::{with_epochs, without_epochs};
+use klog_verify::names::protocol_spec;
+use klog_verify::paths::link::StepCode;
+use klog_verify::paths::navigator::{Position, Successor};
 use maud::{Markup, html};
 
 use crate::explorer::free::{
     Link, RECORDS, SCENARIO, automatic, dropping_reset, exposed_follower, is_spent,
 };
-use crate::explorer::link::StepCode;
-use crate::explorer::models::protocol_spec;
-use crate::explorer::navigator::{Position, Successor};
 use crate::explorer::query::{PageState, percent_encode};
-use crate::question::{with_epochs, without_epochs};
 
 /// Returns the address of a new game under these rules.
 pub fn address(protocol: &Protocol) -> String {

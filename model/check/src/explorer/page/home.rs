@@ -1,11 +1,11 @@
 //! The home page: the main question, three ways to go on, and the stories.
 
+use klog_verify::epochs::{STORIES, without_epochs};
 use maud::{Markup, html};
 
 use super::question::question;
 use super::{free, menus, shell};
 use crate::explorer::library::{Library, Story};
-use crate::question::{STORIES, without_epochs};
 
 /// The step of the main story in which the rule of truncation decides.
 const DECISIVE_STEP: usize = 12;

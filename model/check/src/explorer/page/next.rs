@@ -5,10 +5,10 @@ use klog_search::text::any_failures;
 use klog_show::narrator::narrate;
 use klog_trace::ActionKind;
 use klog_trace::bounds::Budget;
+use klog_verify::paths::link::StepCode;
+use klog_verify::paths::navigator::{Position, Successor};
 use maud::{Markup, html};
 
-use crate::explorer::link::StepCode;
-use crate::explorer::navigator::{Position, Successor};
 use crate::explorer::query::PageState;
 
 /// Renders a button for each enabled step.
@@ -282,8 +282,8 @@ mod tests {
     use klog_search::scenario::scenarios;
 
     use super::*;
-    use crate::explorer::models::ModelSide;
-    use crate::explorer::navigator::{CachingNavigator, Navigator as _};
+    use klog_verify::paths::model::ModelSide;
+    use klog_verify::paths::navigator::{CachingNavigator, Navigator as _};
 
     #[test]
     fn each_precondition_names_the_budget_of_its_action() {

@@ -7,12 +7,12 @@ use klog_show::lanes::without_copy;
 use klog_show::scene::Scene;
 use klog_show::text::capitalized;
 use klog_trace::property::violations;
+use klog_verify::account::blame::Blame;
+use klog_verify::account::conclusion::Conclusion;
+use klog_verify::account::{of_incidents, violation};
 use maud::{Markup, html};
 
 use super::compare_button;
-use crate::account::blame::Blame;
-use crate::account::conclusion::Conclusion;
-use crate::account::{of_incidents, violation};
 use crate::explorer::query::PageState;
 
 pub fn outcome(page: &PageState, scene: &Scene) -> Markup {

@@ -6,13 +6,13 @@ use klog_model::PLAIN;
 use klog_search::text::thousands;
 use klog_show::history::History;
 use klog_show::lanes::svg::{Drawing, Options};
+use klog_verify::epochs::{SETTING, SIDES, STORIES};
+use klog_verify::paths::loss::without_and_with_epochs;
+use klog_verify::paths::navigator::Navigator;
+use klog_verify::paths::search::SearchResult;
 use maud::{Markup, PreEscaped, html};
 
 use crate::explorer::library::Library;
-use crate::explorer::loss::without_and_with_epochs;
-use crate::explorer::navigator::Navigator;
-use crate::explorer::search::SearchResult;
-use crate::question::{SETTING, SIDES, STORIES};
 
 /// Shows the verdict on each protocol, and the logs at the end of its story.
 pub fn question(library: &dyn Library) -> Result<Markup, String> {

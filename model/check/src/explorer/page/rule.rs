@@ -4,14 +4,14 @@ use klog_lang::any_of;
 use klog_show::account::with_code;
 use klog_show::ending::Ending;
 use klog_show::text::capitalized;
+use klog_verify::paths::comparison::Difference;
+use klog_verify::paths::edit::changed_rules;
+use klog_verify::rule::Mistake;
+use klog_verify::rule::forms::Form;
+use klog_verify::rule::reading::{self, Readings};
 use maud::{Markup, html};
 
-use crate::explorer::comparison::Difference;
-use crate::explorer::edit::changed_rules;
 use crate::explorer::query::{PageState, Refused};
-use crate::rule::Mistake;
-use crate::rule::forms::Form;
-use crate::rule::reading::{self, Readings};
 
 /// The rules that make replication what it is, which the menu lists first.
 const MAIN_RULES: [&str; 8] = [

@@ -3,11 +3,11 @@
 use klog_show::export::html::{picture, report};
 use klog_show::sequence::titled;
 use klog_trace::Trace;
+use klog_verify::annotation::{Finding, Replay};
+use klog_verify::paths::comparison::{Comparison, Difference};
 
 use super::sides::sides;
-use crate::explorer::comparison::{Comparison, Difference};
 use crate::explorer::query::PageState;
-use crate::report::{Finding, Replay};
 
 pub fn trace(page: &PageState) -> Trace {
     let confirmed = page.violated.as_ref().and_then(|_| page.conclusion().confirmed.as_deref());

@@ -7,13 +7,13 @@ use klog_show::ending::Ending;
 use klog_show::export::html::Sides;
 use klog_show::incident::Incident;
 use klog_show::lanes::svg::{Drawing, Options};
+use klog_verify::epochs::{SIDES, with_epochs, without_epochs};
+use klog_verify::names::protocol_spec;
+use klog_verify::paths::comparison::{Comparison, Difference};
+use klog_verify::paths::navigator::{Navigator, ReplayedStep};
 use maud::{Markup, PreEscaped, html};
 
-use crate::explorer::comparison::{Comparison, Difference};
-use crate::explorer::models::protocol_spec;
-use crate::explorer::navigator::{Navigator, ReplayedStep};
 use crate::explorer::query::PageState;
-use crate::question::{SIDES, with_epochs, without_epochs};
 
 /// The number of differing fields to list if none of them affects a record.
 const MAX_FIELDS: usize = 3;

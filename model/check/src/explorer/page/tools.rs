@@ -5,12 +5,12 @@ use klog_show::lanes::without_copy;
 use klog_show::scene::Scene;
 use klog_trace::ClusterView;
 use klog_trace::property::{Property, violations};
+use klog_verify::account::cause::Cause;
+use klog_verify::paths::link::StepCode;
+use klog_verify::paths::navigator::{Position, Successor};
 use maud::{Markup, html};
 
 use super::next;
-use crate::account::cause::Cause;
-use crate::explorer::link::StepCode;
-use crate::explorer::navigator::{Position, Successor};
 use crate::explorer::query::{FIND_EXAMPLE, MAX_STATES, PageState, WATCH_EXAMPLE};
 
 /// The fields by which the map of reachable states is grouped if there are no watch expressions.

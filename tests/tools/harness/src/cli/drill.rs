@@ -13,17 +13,18 @@ use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use clap::{ValueEnum, value_parser};
-use klog_check::names;
-use klog_check::protocol_file::read_json;
 use klog_drill::catalogue;
 use klog_drill::drill::{self, Drill};
 use klog_drill::forecast::predict;
 use klog_drill::line::Line;
 use klog_drill::timing::PACE_MS;
+use klog_launch::pipe::shell;
 use klog_model::Protocol;
 use klog_model::rules::Knowledge;
 use klog_terminal::parallel::parallel_map;
 use klog_terminal::ticker;
+use klog_verify::names;
+use klog_verify::protocol_file::read_json;
 
 use super::shared::{Format, INTERNAL, complain, exit_after_output, print_text};
 use crate::drill::attempt::Script;
@@ -33,7 +34,6 @@ use crate::drill::trial::Plan;
 use crate::drivers::kafka::{Kafka, Release};
 use crate::drivers::klog::Klog;
 use crate::drivers::{cluster, fluss};
-use klog_launch::pipe::shell;
 use report::{Report, Row};
 
 const ATTEMPTS: &str = "Attempts";

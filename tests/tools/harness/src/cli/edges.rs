@@ -7,11 +7,12 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use klog_check::{names, refusal};
 use klog_conform::adapter::AdapterError;
+use klog_conform::lockstep::{Difference, WalkSummary, walk_paths, walk_with_progress};
 use klog_model::Protocol;
 use klog_search::distinct::{DistinctSteps, distinct_steps};
 use klog_search::scenario::standard;
@@ -24,12 +25,12 @@ use klog_terminal::ticker;
 use klog_trace::Acks;
 use klog_trace::bounds::Bounds;
 use klog_trace::usage::print_error;
+use klog_verify::{abort, names};
 use serde::Serialize;
 
 use super::replay::nearest_step;
 use super::shared::{Format, INTERNAL, Threads, complain, faults, scenarios};
 use super::verdict::Verdict;
-use klog_conform::lockstep::{Difference, WalkSummary, walk_paths, walk_with_progress};
 
 const ANY: &str = "Every combination of failures";
 
@@ -162,7 +163,7 @@ pub fn run(args: &Args) -> u8 {
         let system = Arc::new(System::new(Protocol::klog_with(&faults), scope));
         // Some faults let an epoch grow forever, and a walk would then never end. `is_endless`
         // looks for that with a short search.
-        let walked = if refusal::is_endless(&system.protocol, &system.scope()) {
+        let walked = if abort::is_endless(&system.protocol, &system.scope()) {
             Ok(Walked::Endless)
         } else if args.failures.is_some() && !args.every_state {
             distinct_edges(name, &label, &system, args)
@@ -173,7 +174,7 @@ pub fn run(args: &Args) -> u8 {
         match walked {
             // `complain` prints the error, and returns the exit code for a usage error.
             Ok(Walked::Endless) => {
-                failures.push(complain(&format!("{name}: {}", refusal::ENDLESS)));
+                failures.push(complain(&format!("{name}: {}", abort::ENDLESS)));
             }
             Ok(Walked::Done { run, difference }) => {
                 runs.push(*run);
@@ -220,7 +221,7 @@ enum Walked {
 
 /// Whether the search ended with a panic that is no internal bug, as when an epoch overflows.
 fn is_endless(found: &Statistics) -> bool {
-    found.panic.as_ref().is_some_and(|panic| refusal::sentence(&panic.message).is_some())
+    found.panic.as_ref().is_some_and(|panic| abort::sentence(&panic.message).is_some())
 }
 
 /// Walks every edge, and cross-checks the counts with an independent search.

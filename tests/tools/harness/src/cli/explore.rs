@@ -4,14 +4,14 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use klog_check::cli::traces::{AnyTrace, load_any};
 use klog_check::explorer::library::Library as _;
 use klog_check::explorer::models::Models;
 use klog_check::explorer::serve::Server;
+use klog_verify::names::scenario;
+use klog_verify::traces::{AnyTrace, load_any};
 
 use super::shared::complain;
 use crate::explore::{CODE, WithCode};
-use klog_check::names::scenario;
 
 /// The arguments of `conform explore`.
 #[derive(Debug, clap::Args)]

@@ -7,12 +7,12 @@ use std::thread::available_parallelism;
 
 use clap::ValueEnum;
 use klog::storage::disk::{FsDisk, MemDisk};
-use klog_check::names::{fault, scenario};
 use klog_conform::adapter::Storage as _;
 use klog_model::fault::Fault;
 use klog_search::scenario::Scenario;
 use klog_settings::quoting::without_passwords;
 use klog_trace::usage::print_error;
+use klog_verify::names::{fault, scenario};
 use serde::Serialize;
 
 use crate::files;

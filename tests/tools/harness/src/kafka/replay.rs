@@ -174,7 +174,7 @@ fn causes(trace: &Trace, step: usize) -> Option<Vec<Fault>> {
         // User-defined rules are not available here, so the trace cannot be regenerated. Use its
         // fingerprint to check that it has not been edited.
         let is_known = |name: &String| {
-            name.starts_with("own:") || klog_check::names::described(name).is_some()
+            name.starts_with("own:") || klog_verify::names::described(name).is_some()
         };
         let is_as_recorded = trace.header.fingerprint == trace.fingerprint();
         if is_as_recorded && trace.header.faults.iter().all(is_known) {

@@ -6,15 +6,14 @@ use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
-use klog_check::names;
 use klog_drill::catalogue;
 use klog_drill::forecast::{Prediction, predict};
-use serde_json::{Value, json};
-use tempfile::{TempDir, tempdir};
-
 use klog_support::{
     CommandResult, binary, exit, golden, installed, root, run, run_in, sized, unwrapped,
 };
+use klog_verify::names;
+use serde_json::{Value, json};
+use tempfile::{TempDir, tempdir};
 
 // ---- The search ----
 

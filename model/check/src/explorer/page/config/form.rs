@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use klog_model::LADDER;
+use klog_verify::names;
 use maud::{Markup, html};
 
 use crate::config::DEFAULT_FAILURES;
@@ -13,7 +14,6 @@ use crate::config::groups::{Flags, PROTOCOL, Plan, plan};
 use crate::config::input::{self, File};
 use crate::config::settings::{Key, OUT_OF_SYNC, RACKS, STORAGE, Settings, has_elr};
 use crate::explorer::query::percent_encode;
-use crate::names;
 
 pub type Fields = BTreeMap<String, String>;
 

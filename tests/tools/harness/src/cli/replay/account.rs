@@ -82,7 +82,7 @@ pub fn origin(header: &Header) -> Vec<String> {
 
 /// The name of a fault, with its description if it has one.
 fn describe(fault: &str) -> String {
-    match klog_check::names::described(fault) {
+    match klog_verify::names::described(fault) {
         Some((_, sentence)) => format!("{fault}: {sentence}."),
         None => format!("{fault}."),
     }

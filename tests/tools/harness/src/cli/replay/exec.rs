@@ -6,7 +6,9 @@
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-use klog_check::names;
+use klog_conform::own::free_run::JUDGED;
+use klog_conform::own::milestones::Milestone;
+use klog_conform::own::traces::{Bug, Ending, Summary, Violated, replay_all};
 use klog_model::fault::Fault;
 use klog_model::{PLAIN, Protocol};
 use klog_search::text::counted;
@@ -15,15 +17,13 @@ use klog_terminal::ci::{Case, CaseResult};
 use klog_terminal::screen::wrap;
 use klog_trace::property::Property;
 use klog_trace::{Safeguards, Trace};
+use klog_verify::names;
 use serde_json::{Value, json};
 
 use crate::cli::results::{Format, Results};
 use crate::cli::shared::{DIFFERS, NO_REPLAY, complain};
 use crate::cli::verdict::Verdict;
 use crate::files;
-use klog_conform::own::free_run::JUDGED;
-use klog_conform::own::milestones::Milestone;
-use klog_conform::own::traces::{Bug, Ending, Summary, Violated, replay_all};
 
 pub fn run(command: &str, protocol: Option<&str>, paths: &[PathBuf], format: Format) -> u8 {
     let protocol = match protocol_of_pipe(protocol.unwrap_or(PLAIN)) {

@@ -9,7 +9,7 @@ use klog_model::fault::Fault;
 use super::link::StepCode;
 use super::navigator::Navigator;
 use crate::account::blame::Blame;
-use crate::given::replaced_by;
+use crate::in_force::replaced_by;
 use crate::names;
 use crate::rule::forms::Form;
 use crate::rule::reading::expression;

@@ -12,17 +12,17 @@ use std::path::Path;
 use klog_lang::{any_of, suggestions};
 use klog_model::fault::Fault;
 use klog_model::rules::Rules;
-use klog_model::{FULL_KLOG, KAFKA, KLOG, PLAIN, Protocol, releases};
+use klog_model::{FORMER_RULES, FULL_KLOG, KAFKA, KLOG, PLAIN, Protocol, releases};
 use klog_search::scenario::{self, Scenario};
 use klog_trace::action::Node;
 use klog_trace::bounds::Bounds;
 use klog_trace::usage::spelled;
-use klog_trace::{Acks, Trace};
+use klog_trace::{Acks, MetadataVersion, Trace};
 
 use crate::cases::{Coverage, cases};
 use crate::protocol_file::{ProtocolFile, Rule, SHIPPED};
 use crate::rule::{Line, replaces};
-use crate::{given, invariants};
+use crate::{in_force, invariants};
 
 /// The scenario that custom bounds start from.
 pub const CUSTOM: &str = "custom";
@@ -236,9 +236,9 @@ pub fn protocol_or_file(typed: &str, folder: &Path) -> Result<Protocol, String> 
     };
 
     let protocol = with_parts(version, &parts[1..])?;
-    given::require_every_fault(&protocol)?;
+    in_force::require_every_fault(&protocol)?;
     for part in &parts[1..] {
-        given::require_in_force(&protocol, part)?;
+        in_force::require_in_force(&protocol, part)?;
     }
     Ok(protocol)
 }
@@ -282,6 +282,42 @@ pub fn require_plain_change(protocol: &Protocol, tool: &str) -> Result<(), Strin
         ));
     }
     Ok(())
+}
+
+/// Formats a protocol as links and commands spell it: `NAME+FAULT+own:(RULE)`; see
+/// [`protocol`].
+pub fn protocol_spec(protocol: &Protocol) -> String {
+    let added = protocol.added();
+    // `klog+FAULT` would be read back without the safeguards.
+    let is_full = protocol.name == KLOG && !added.is_empty();
+    let base = if is_full { FULL_KLOG } else { &protocol.name };
+    [vec![base.to_owned()], added].concat().join("+")
+}
+
+/// Formats the protocol that a trace was recorded under, as `protocol_spec` does.
+pub fn trace_protocol_spec(trace: &Trace) -> Result<String, String> {
+    let header = &trace.header;
+    let version = recorded_version(trace)?;
+    // The rules of a trace imply some faults, which its header does not list. Among them
+    // are the `FORMER_RULES`, which Kafka has, and klog below metadata version 3.
+    let is_former =
+        version.rule_set().metadata.min(header.rule_set().metadata) < MetadataVersion::V3;
+    let former_rules = FORMER_RULES.iter().filter(|_| is_former);
+    // Versions 3 and 4 each lack a rule about epoch starts.
+    let of_version = if is_former { Vec::new() } else { Protocol::klog_for(trace).faults };
+    let implied = Protocol::implied_by(trace).iter().chain(former_rules).chain(&of_version);
+    let mut listed: Vec<String> = header.faults.clone();
+    listed.extend(implied.map(|fault| fault.info().name.to_owned()));
+
+    // The named protocol may have gained faults since the trace was recorded. If it has one that
+    // the trace does not list, start from `plain-isr` instead, and add the listed faults.
+    let lists_all_inherited = version.inherited.iter().all(|name| listed.contains(name));
+    let base = if lists_all_inherited { version } else { Protocol::plain() };
+    let added = listed.iter().filter(|name| !base.inherited.contains(name));
+
+    let parts: Vec<&str> = [&base.name].into_iter().chain(added).map(String::as_str).collect();
+    let protocol = protocol(&parts.join("+"))?;
+    Ok(protocol_spec(&protocol.with_safeguards(trace.header.rule_set().safeguards)))
 }
 
 /// Returns the version that a trace names, as it was when the trace was recorded.
@@ -346,7 +382,7 @@ fn described_by(file: &ProtocolFile, text: &str) -> Result<Protocol, String> {
     for text in &file.invariants {
         invariants::parse(text, Node::MAX).map_err(|error| locate(text, error))?;
     }
-    given::require_every_fault(&described)?;
+    in_force::require_every_fault(&described)?;
     Ok(described)
 }
 

@@ -632,7 +632,7 @@ mod tests {
     use klog_trace::Acks;
 
     use super::*;
-    use crate::explorer::models::ModelSide;
+    use crate::paths::model::ModelSide;
 
     fn navigator() -> CachingNavigator<ModelSide> {
         let bounds = by_name("one-crash").expect("a scenario").bounds;

@@ -35,7 +35,7 @@ use facts::{Fact, Gives};
 use forms::Form;
 
 /// The remedy for a name that the model does not have.
-pub(crate) const NEEDS_RUST: &str = "new state needs Rust (docs/extending.md#new-state)";
+pub const NEEDS_RUST: &str = "new state needs Rust (docs/extending.md#new-state)";
 
 const MAX_BYTES: usize = 1_000;
 
@@ -326,7 +326,7 @@ impl Decision<'_> {
     }
 
     /// Panics because the expression's value is not a valid result of this rule. Rules cannot
-    /// return errors, so [`crate::refusal`] converts the panic into an error message.
+    /// return errors, so [`crate::abort`] converts the panic into an error message.
     fn fail(&self, facts: &[&dyn Fact]) -> ! {
         let own_facts = self.line.facts.iter().copied().enumerate().take(facts.len());
         let describe = |(index, name)| format!("{name} = {}", self.fact(facts, index));

@@ -16,9 +16,9 @@ use klog_trace::bounds::Interleaving;
 use klog_trace::usage::spelled;
 use levelwise::ResumeError;
 
-use crate::large::Search;
+use crate::large_bounds::Search;
 use crate::rule::reductions::may_hide_states;
-use crate::{refusal, subject};
+use crate::{abort, vacuity};
 
 /// The fields that neither merged steps nor symmetry reduction change.
 const UNREDUCED_FIELDS: [&str; 18] = [
@@ -160,7 +160,7 @@ impl Invariants {
         let is_endless = has_more
             && is_unlimited
             && !own.symmetry
-            && refusal::is_endless(&job.protocol, &job.scope());
+            && abort::is_endless(&job.protocol, &job.scope());
 
         let is_brief = may_end(&own) || is_endless;
         let mut report = built_in(job, if is_brief { &briefly } else { limits })?;
@@ -189,7 +189,7 @@ impl Invariants {
         let job = job.clone().symmetry(job.symmetry && is_sound);
         let invariants: Vec<_> = self.0.iter().map(|stated| Arc::clone(stated) as _).collect();
 
-        refusal::cut_short(&job, limits, &|limits| {
+        abort::cut_short(&job, limits, &|limits| {
             let run = |is_audit| invariant::run(&job, &invariants, limits, options.files, is_audit);
             let report = run(false)?;
             Ok(if options.audits { report.audited_by(&run(true)?) } else { report })
@@ -242,7 +242,7 @@ fn join(report: &mut Report, mut own: Report) {
     let is_worse = report.complete() || own.panic.is_some() && report.panic.is_none();
     if !own.complete() && is_worse {
         report.boundary_cut = own.boundary_cut;
-        subject::cut_short_by(report, own);
+        vacuity::cut_short_by(report, own);
     }
 }
 

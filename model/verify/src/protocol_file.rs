@@ -15,7 +15,7 @@ use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{DeserializeOwned, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-use crate::cli::foreign::FileKind;
+use crate::foreign::FileKind;
 
 /// The files that are built in, by name.
 pub const SHIPPED: &[(&str, &str)] = &[("fluss-0.9", include_str!("../protocols/fluss-0.9.json"))];

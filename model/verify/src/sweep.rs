@@ -15,15 +15,13 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use crate::suite::{self, SuiteRun};
 use klog_model::fault::Fault;
 use klog_model::order::MAX_BROKERS;
 use klog_model::rules::{RuleInfo, Rules};
 use klog_model::{KLOG, PLAIN, Protocol};
 use klog_search::failure::Failure;
 use klog_search::job::Method;
-use klog_search::report::walks;
-use klog_search::report::{self, Job, Outcome, Report, Row};
+use klog_search::report::{self, Job, Outcome, Report, Row, walks};
 use klog_search::scenario::{self, Scenario};
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
@@ -33,14 +31,13 @@ use klog_search::{Checks, Files, Goal, Limits, Observer};
 use klog_trace::Acks;
 use klog_trace::bounds::{Bounds, Budget, Elr};
 use klog_trace::property::Kind;
-use klog_trace::property::Property;
-use klog_trace::property::Property::CommittedSurvives;
+use klog_trace::property::Property::{self, CommittedSurvives};
 use levelwise::ResumeError;
 
 use crate::account::cause::violation_after;
 use crate::rule::difference;
-use crate::subject;
-use crate::{question, refusal};
+use crate::suite::{self, SuiteRun};
+use crate::{abort, epochs, vacuity};
 
 /// The first scenario of every sweep, and the one that `check run` searches if no rule is changed.
 pub const DEFAULT_SCENARIO: &str = "one-crash";
@@ -95,8 +92,8 @@ pub struct Sweep {
 /// One search of a sweep.
 #[derive(Clone, Debug)]
 pub struct Stage {
-    pub(crate) name: String,
-    pub(crate) scope: Scope,
+    pub name: String,
+    pub scope: Scope,
     /// An estimate of the number of states.
     pub size: u64,
     /// The limit on states, unless the user gives one.
@@ -272,7 +269,7 @@ impl Sweep {
         let pairs = drawn.chunks(2).flat_map(|pair| pair.iter().chain(known.next()));
         let mut scopes: Vec<Scope> = pairs.cloned().collect();
         exposing.extend(of_examples);
-        scopes.retain(|scope| subject::missing_flag(self.only, &self.protocol, scope).is_none());
+        scopes.retain(|scope| vacuity::missing_flag(self.only, &self.protocol, scope).is_none());
         // Without the ELR, a power loss breaks the guarantee under any rules.
         let all_scopes = scopes.iter_mut().chain(exposing.iter_mut().map(|known| &mut known.scope));
         for scope in all_scopes.filter(|scope| scope.bounds.elr == Elr::Off) {
@@ -324,7 +321,7 @@ impl Sweep {
                 scope: resize_scope(scenario.scope()),
                 brokers: scenario.bounds.brokers,
             });
-            all.filter(|known| subject::validate(&known.scope).is_ok()).collect()
+            all.filter(|known| vacuity::validate(&known.scope).is_ok()).collect()
         })
     }
 
@@ -341,11 +338,11 @@ impl Sweep {
     fn has_subject(&self, Stage { scope, .. }: &Stage) -> bool {
         let has_producer = scope.bounds.sends == 0 || scope.bounds.acks.contains(&Acks::All);
         has_producer
-            && subject::validate(scope).is_ok()
+            && vacuity::validate(scope).is_ok()
             // `validate` does not ask this of any N failures, but a stage is a single search.
             && scope.bounds.never_spent().next().is_none()
             && !Failure::allowed_in(scope).is_empty()
-            && subject::missing_flag(self.only, &self.protocol, scope).is_none()
+            && vacuity::missing_flag(self.only, &self.protocol, scope).is_none()
     }
 
     /// A further broker or record multiplies the states, so a scenario grows only if it catches a
@@ -381,7 +378,7 @@ impl Sweep {
         let mut scenarios = [scenario::scenarios(), scenario::with_wrong_disks()].concat();
         scenarios.retain(|scenario| {
             scenario.suite == scenario::Suite::Ci
-                || scenario.name == question::SCENARIO
+                || scenario.name == epochs::SCENARIO
                 || catching.iter().any(|run| run.scenario == scenario.name)
         });
         scenarios.sort_by_key(|scenario| {
@@ -452,7 +449,7 @@ impl Sweep {
             }
             runs.push(self.search(&stage, &runs, limits, search)?);
         }
-        subject::require_action(&mut runs);
+        vacuity::require_action(&mut runs);
         Ok(runs)
     }
 
@@ -485,7 +482,7 @@ impl Sweep {
             report = search(&job, limits)?;
         }
 
-        let mut report = subject::review(&job, report, limits);
+        let mut report = vacuity::review(&job, report, limits);
         expect_no_new_loss(&job, &mut report, limits);
         Ok(report)
     }
@@ -556,7 +553,7 @@ pub(crate) fn replays(row: &Row, system: &System) -> bool {
 /// Whether no search can follow this one, whatever it has found.
 pub(crate) fn ends_sweep(run: &Report) -> bool {
     match &run.panic {
-        Some(panic) => refusal::Abort::of(&panic.message) != refusal::Abort::EpochOverflow,
+        Some(panic) => abort::Abort::of(&panic.message) != abort::Abort::EpochOverflow,
         None => matches!(run.bounded_by, Some("interruption" | "time" | "disk")),
     }
 }
@@ -601,12 +598,12 @@ pub fn expect_no_new_loss(job: &Job, run: &mut Report, limits: &Limits) {
     if let Some(unfinished) = unfinished
         && run.complete()
     {
-        subject::cut_short_by(run, unfinished);
+        vacuity::cut_short_by(run, unfinished);
     }
 }
 
 /// Returns a protocol without the added faults and rules.
-pub(crate) fn unchanged(protocol: &Protocol) -> Protocol {
+pub fn unchanged(protocol: &Protocol) -> Protocol {
     crate::names::protocol(&protocol.name).unwrap_or_else(|_| Protocol::plain())
 }
 

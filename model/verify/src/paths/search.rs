@@ -24,7 +24,7 @@ thread_local! {
 }
 
 /// Runs `work`. Once `cancelled` is set, its searches stop early and their results are meaningless.
-pub(crate) fn with_cancellation<T>(cancelled: Arc<AtomicBool>, work: impl FnOnce() -> T) -> T {
+pub fn with_cancellation<T>(cancelled: Arc<AtomicBool>, work: impl FnOnce() -> T) -> T {
     let before = CANCELLED.replace(cancelled);
     let result = work();
     CANCELLED.set(before);
@@ -32,7 +32,7 @@ pub(crate) fn with_cancellation<T>(cancelled: Arc<AtomicBool>, work: impl FnOnce
 }
 
 /// The flag of the enclosing [`with_cancellation`].
-pub(crate) fn cancellation() -> Arc<AtomicBool> {
+pub fn cancellation() -> Arc<AtomicBool> {
     CANCELLED.with_borrow(Arc::clone)
 }
 
@@ -398,8 +398,8 @@ mod tests {
     use klog_trace::{Acks, Action};
 
     use super::*;
-    use crate::explorer::models::ModelSide;
-    use crate::explorer::navigator::{CachingNavigator, Navigator};
+    use crate::paths::model::ModelSide;
+    use crate::paths::navigator::{CachingNavigator, Navigator};
 
     /// A limit that no search in these tests reaches.
     const ALL_STATES: usize = 1 << 20;

@@ -15,8 +15,8 @@ use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_search::walks::Walks;
 use klog_search::{Checks, Goal, Limits};
-use klog_trace::property::Property::CommittedSurvives;
-use klog_trace::property::{Kind, Property};
+use klog_trace::property::Kind;
+use klog_trace::property::Property::{self, CommittedSurvives};
 use levelwise::ResumeError;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -25,8 +25,8 @@ use crate::account::blame::Blame;
 use crate::account::cause::gap;
 use crate::rule::forms::Form;
 use crate::rule::{IMPLIED, Line};
-use crate::subject;
 use crate::sweep::{Search, Stage, Sweep, ends_sweep, hits, replays};
+use crate::vacuity;
 
 /// The default limit of each search. No reduction applies to Kafka's rules.
 const MAX_STATES: u64 = 300_000;
@@ -337,7 +337,7 @@ impl Comparison<'_> {
 
 impl Side {
     fn search(job: &Job, limits: &Limits, search: &mut Search<'_>) -> Result<Self, ResumeError> {
-        let run = subject::review(job, search(job, limits)?, limits);
+        let run = vacuity::review(job, search(job, limits)?, limits);
         Ok(Self { system: System::new(job.protocol.clone(), job.scope()), run })
     }
 

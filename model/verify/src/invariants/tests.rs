@@ -3,19 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
-use clap::Parser;
 use klog_lang::Watch;
-use klog_trace::World;
+use klog_trace::bounds::{Bounds, Clock};
+use klog_trace::{Acks, World};
 use levelwise::fingerprint::of_value;
 
 use super::*;
-use crate::cli::model_args::ModelArgs;
-
-#[derive(Parser)]
-struct Flags {
-    #[command(flatten)]
-    model: ModelArgs,
-}
+use crate::names;
 
 /// An invariant that always holds, and notes the [`UNREDUCED_FIELDS`] before and after each step.
 #[derive(Debug)]
@@ -70,11 +64,9 @@ impl invariant::Invariant for Recorder {
 }
 
 /// Whether a reduced search and an unreduced one show the same steps on these fields.
-fn sees_every_step(flags: &str, fields: &[&str]) -> bool {
-    let words = flags.split("--").skip(1).map(|flag| flag.trim().replacen(' ', "=", 1));
-    let flags =
-        Flags::parse_from(["run".into()].into_iter().chain(words.map(|flag| format!("--{flag}"))));
-    let (_, protocol, bounds) = flags.model.resolve().unwrap();
+fn sees_every_step(protocol: &str, bounds: &Bounds, fields: &[&str]) -> bool {
+    let protocol = names::protocol(protocol).unwrap();
+    let bounds = Bounds { records: 1, acks: vec![Acks::All], ..bounds.clone() };
 
     let symmetry = protocol.asymmetric_rule().is_none();
     let reduced = Job::new("custom", protocol, bounds).symmetry(symmetry);
@@ -91,50 +83,55 @@ fn sees_every_step(flags: &str, fields: &[&str]) -> bool {
     reduced == whole
 }
 
+fn lag_check() -> Bounds {
+    Bounds { lag_checks: 1, ..Bounds::NOTHING }
+}
+
 #[test]
 fn no_reduction_changes_the_unreduced_fields() {
-    let flags = "--records 1 --lag-checks 1";
-    assert!(sees_every_step(flags, &UNREDUCED_FIELDS));
-    assert!(!sees_every_step(flags, &["broker.partition_epoch"]));
+    assert!(sees_every_step("klog", &lag_check(), &UNREDUCED_FIELDS));
+    assert!(!sees_every_step("klog", &lag_check(), &["broker.partition_epoch"]));
 }
 
 #[test]
 #[ignore = "slow"]
 fn no_reduction_changes_the_unreduced_fields_after_any_failure() {
     let failures = [
-        "--moves 1",
-        "--crashes 1",
-        "--power-losses 1",
-        "--shutdowns 1",
-        "--fences 1",
-        "--lag-checks 1 --resets 1",
-        "--lag-checks 1 --min-isr-changes 1",
-        "--lag-checks 1 --controller-failovers 1",
-        "--clock exact --clock-jumps 1",
-        "--reassignments 1",
-        "--deletions 1",
+        Bounds { moves: 1, ..Bounds::NOTHING },
+        Bounds { crashes: 1, ..Bounds::NOTHING },
+        Bounds { power_losses: 1, ..Bounds::NOTHING },
+        Bounds { shutdowns: 1, ..Bounds::NOTHING },
+        Bounds { fences: 1, ..Bounds::NOTHING },
+        Bounds { resets: 1, ..lag_check() },
+        Bounds { min_isr_changes: 1, ..lag_check() },
+        Bounds { controller_failovers: 1, ..lag_check() },
+        Bounds { clock: Clock::Exact, clock_jumps: 1, ..Bounds::NOTHING },
+        Bounds { reassignments: 1, ..Bounds::NOTHING },
+        Bounds { deletions: 1, ..Bounds::NOTHING },
     ];
     for protocol in ["klog", "plain-isr", "kafka-4.x"] {
         for min_isr in [1, 2] {
-            for failure in failures {
-                let flags =
-                    format!("--protocol {protocol} --min-isr {min_isr} --records 1 {failure}");
-                assert!(sees_every_step(&flags, &UNREDUCED_FIELDS), "{flags}");
+            for failure in &failures {
+                let bounds = Bounds { min_isr, ..failure.clone() };
+                assert!(
+                    sees_every_step(protocol, &bounds, &UNREDUCED_FIELDS),
+                    "{protocol}: {bounds:?}"
+                );
             }
         }
     }
-    assert!(sees_every_step("--brokers 3 --records 1 --lag-checks 1", &UNREDUCED_FIELDS));
+    assert!(sees_every_step("klog", &Bounds { brokers: 3, ..lag_check() }, &UNREDUCED_FIELDS));
 }
 
 #[test]
 #[ignore = "slow"]
 fn no_reduction_hides_a_membership_or_an_id_from_a_rule() {
+    let bounds = Bounds { moves: 1, ..lag_check() };
     for rule in [
         "truncation_on_following: if in_isr then leo else 0",
         "joins: leo >= hw and eligible and replica = 1",
         "may_lead: is_active and in_isr and replica = 2",
     ] {
-        let flags = format!("--records 1 --moves 1 --lag-checks 1 --rule {rule}");
-        assert!(sees_every_step(&flags, &UNREDUCED_FIELDS), "{rule}");
+        assert!(sees_every_step(&format!("klog+({rule})"), &bounds, &UNREDUCED_FIELDS), "{rule}");
     }
 }

@@ -10,11 +10,10 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use klog_terminal::exit::UsageError;
-use klog_trace::usage::{plain_text, print_error};
-use klog_trace::{Header, Trace, searched};
+use klog_trace::usage::plain_text;
+use klog_trace::{Trace, searched};
 
 use super::foreign::{FileKind, of_kafka};
-use crate::report::notice;
 pub use named::story;
 
 /// The folders that `cargo xtask record` writes.
@@ -48,34 +47,13 @@ impl AnyTrace {
         Ok(Self::Model(Box::new(parse(bytes)?)))
     }
 
-    fn of_model(self, path: &Path) -> Result<Trace, UsageError> {
+    /// Refuses a trace of `conform search`, which was read from this path.
+    pub fn of_model(self, path: &Path) -> Result<Trace, UsageError> {
         match self {
             Self::Model(trace) => Ok(*trace),
             Self::Searched(_) => Err(format!("{}: {ONLY_RECORDED}", path.display())),
         }
     }
-}
-
-/// Like [`read_any`], for a command that needs a trace of the model.
-pub fn read_trace(path: &Path) -> Result<Trace, UsageError> {
-    read_any(path)?.of_model(path)
-}
-
-/// Reads a trace, with a note on standard error if its header does not match its steps.
-pub fn read_any(path: &Path) -> Result<AnyTrace, UsageError> {
-    let loaded = load_any(path)?;
-    let AnyTrace::Model(trace) = &loaded else { return Ok(loaded) };
-
-    let Header { scenario, protocol, property, verdict, faults, .. } = &trace.header;
-    let names = [scenario, protocol, property, verdict];
-    if names.into_iter().chain(faults).any(|name| name.contains(char::is_control)) {
-        let message = "a name in line 1 has control characters; record the trace again";
-        return Err(format!("{}: {message}", path.display()));
-    }
-    if let Some(mismatch) = notice(trace) {
-        print_error(&format!("check: note: {}: {mismatch}", path.display()));
-    }
-    Ok(loaded)
 }
 
 /// Like [`load_any`], for a command that needs a trace of the model.

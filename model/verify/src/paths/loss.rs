@@ -12,7 +12,7 @@ use klog_trace::property::Property::CommittedSurvives;
 
 use super::link::StepCode;
 use super::search::{SearchResult, cancellation, with_cancellation};
-use crate::{question, refusal};
+use crate::{abort, epochs};
 
 /// Limits the search to a few seconds.
 const MAX_STATES: u64 = 3_000_000;
@@ -33,13 +33,13 @@ pub fn shortest_counterexample(system: &System) -> Result<SearchResult, String> 
 pub fn without_and_with_epochs() -> Result<&'static [SearchResult; 2], String> {
     static RESULTS: OnceLock<Result<[SearchResult; 2], String>> = OnceLock::new();
     let search = |protocol, only| {
-        let bounds = by_name(question::SCENARIO).expect("a scenario").bounds;
-        let job = Job::new(question::SCENARIO, protocol, bounds).only(only).symmetry(true);
+        let bounds = by_name(epochs::SCENARIO).expect("a scenario").bounds;
+        let job = Job::new(epochs::SCENARIO, protocol, bounds).only(only).symmetry(true);
         result_of(&run(&job, &limits(), &Files::default()).expect("only files can fail"))
     };
     let both = || {
-        let without = search(question::without_epochs(), Some(question::PROPERTY.id()))?;
-        Ok([without, search(question::with_epochs(), None)?])
+        let without = search(epochs::without_epochs(), Some(epochs::PROPERTY.id()))?;
+        Ok([without, search(epochs::with_epochs(), None)?])
     };
     // A client that disconnects must not cancel a search whose result is cached.
     RESULTS.get_or_init(|| with_cancellation(Arc::default(), both)).as_ref().map_err(String::clone)
@@ -65,7 +65,7 @@ fn limits() -> Limits {
 }
 
 fn refused(panic: &ModelPanic) -> String {
-    refusal::sentence(&panic.message).unwrap_or_else(|| panic.message.clone())
+    abort::sentence(&panic.message).unwrap_or_else(|| panic.message.clone())
 }
 
 fn path(report: &Report) -> Option<&Vec<Action>> {
@@ -82,8 +82,8 @@ mod tests {
     use super::*;
     use crate::account::blame::Blame;
     use crate::account::cause::Cause;
-    use crate::explorer::models::ModelSide;
-    use crate::explorer::navigator::{CachingNavigator, Navigator};
+    use crate::paths::model::ModelSide;
+    use crate::paths::navigator::{CachingNavigator, Navigator};
 
     /// A limit that no search in these tests reaches.
     const ALL_STATES: usize = 1 << 20;

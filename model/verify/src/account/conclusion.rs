@@ -10,8 +10,8 @@ use klog_trace::property::Property;
 use super::blame::Blame;
 use super::cause::{gap, violation_after};
 use super::{Account, of_incidents, of_invariant, of_reason, of_stall, of_violation};
-use crate::explorer::link::StepCode;
-use crate::explorer::navigator::{Navigator, Position, Violation};
+use crate::paths::link::StepCode;
+use crate::paths::navigator::{Navigator, Position, Violation};
 
 /// What a search has found a path to violate. The steps alone do not tell that for a stall, a
 /// user's invariant, or a property that is checked on request.

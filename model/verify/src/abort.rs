@@ -35,7 +35,7 @@ static FIRST: OnceLock<String> = OnceLock::new();
 
 /// Why the model could not take a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Abort {
+pub enum Abort {
     /// An epoch has no successor. The search is bounded, and what it has found is valid.
     EpochOverflow,
     /// A one-line rule gave a result that its rule cannot have.
@@ -49,7 +49,7 @@ pub(crate) enum Abort {
 impl Abort {
     /// Decodes a panic's message. The engines' released results carry nothing else from a worker,
     /// which may be another process.
-    pub(crate) fn of(message: &str) -> Self {
+    pub fn of(message: &str) -> Self {
         match message {
             OVERFLOW => Self::EpochOverflow,
             _ if message.starts_with(rule::FAILED) => Self::InvalidResult,

@@ -12,11 +12,10 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::{fs, thread};
 
-use klog_check::config::groups::{Flags, plan};
-use klog_check::config::input::{self, File};
-use tempfile::{TempDir, tempdir};
-
+use klog_config::groups::{Flags, plan};
+use klog_config::input::{self, File};
 use klog_support::{binary, files, read, sized};
+use tempfile::{TempDir, tempdir};
 
 const MARK: &str = "tr0ub4dor";
 
@@ -181,7 +180,7 @@ fn a_planted_leak_is_found() {
 /// The compiler keeps a `Secret` out of a message. This keeps its text out of one, too.
 #[test]
 fn no_reader_of_settings_formats_a_value() {
-    let readers = ["model/check/src/config/input", "impl/src/security", "impl/src/server/settings"];
+    let readers = ["model/config/src/input", "impl/src/security", "impl/src/server/settings"];
     let mut sources = files(".rs");
     sources.retain(|file| readers.iter().any(|folder| file.starts_with(folder)));
     assert!(sources.len() > 20);

@@ -1,10 +1,8 @@
-//! The command line of the model checker ([`cli`]), its page in the browser ([`explorer`]), and the
-//! verdict on a topic's settings ([`config`]).
+//! The command line of the model checker ([`cli`]), and its page in the browser ([`explorer`]).
 
 #![expect(missing_docs, reason = "an inner crate")]
 
 pub mod cli;
-pub mod config;
 pub mod explorer;
 
 /// The allocator that `check` uses, which makes the tests' searches faster too.

@@ -8,12 +8,20 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
+use klog_config::evidence::{COMMAND_LINE, Evidence};
+use klog_config::finding::SCENARIO;
+use klog_config::gate::{FailOn, Gate, Outcome};
+use klog_config::groups::{Flags, Group, Plan, plan};
+use klog_config::overview::{Judged, judge};
+use klog_config::settings::Key;
+use klog_config::{
+    Analysis, DEFAULT_FAILURES, Depth, MAX_STATES, Question, analyse, input, sets_to_try,
+};
 use klog_model::Protocol;
 use klog_search::Limits;
 use klog_search::record::{Purpose, record};
 use klog_search::system::System;
-use klog_terminal::arguments::count;
-use klog_terminal::arguments::in_range;
+use klog_terminal::arguments::{count, in_range};
 use klog_terminal::colour::colourize;
 use klog_terminal::exit::{self, CommandResult, UsageError};
 use klog_terminal::parallel::threads;
@@ -24,16 +32,6 @@ use serde_json::json;
 use super::args::{ShowProgress, TextOrJson as Format};
 use super::progress::ProgressReporter;
 use super::saving::{prepare, write_new};
-use crate::config::evidence::{COMMAND_LINE, Evidence};
-use crate::config::finding::SCENARIO;
-use crate::config::gate::{FailOn, Gate, Outcome};
-use crate::config::groups::{Flags, Group, Plan, plan};
-use crate::config::input;
-use crate::config::overview::{Judged, judge};
-use crate::config::settings::Key;
-use crate::config::{
-    Analysis, DEFAULT_FAILURES, Depth, MAX_STATES, Question, analyse, sets_to_try,
-};
 use output::Output;
 
 const EXAMPLES: &str = "\

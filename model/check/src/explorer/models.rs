@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use klog_config::finding;
 use klog_model::fault::Fault;
 use klog_model::{ABOUT_PLAIN, KLOG, LADDER, PLAIN};
 use klog_search::scenario::{scenarios, with_wrong_disks};
@@ -20,7 +21,6 @@ use klog_verify::stories::{StoryBounds, StoryFile, stories};
 
 use super::library::{Item, Library, NavigatorCache, Story};
 use super::{free, within};
-use crate::config::{self, finding};
 
 /// The model's [`Library`]: every scenario and story, under every protocol and fault.
 pub struct Models {
@@ -201,7 +201,7 @@ impl Library for Models {
         if let Some(scope) = self.scopes.get(scenario) {
             return Ok(scope.clone());
         }
-        if let Some((settings, failures)) = config::scenario(scenario) {
+        if let Some((settings, failures)) = klog_config::scenario(scenario) {
             return Ok(failures.bounds(settings).into());
         }
         if let Some(scope) = self.imported(scenario, |import| import.scope.clone()) {
@@ -221,7 +221,7 @@ impl Library for Models {
         // bounds means nothing outside the Explorer.
         let name = match self.imported(scenario, |import| import.scenario.clone()) {
             Some(name) => name,
-            None if scenario.starts_with(config::PREFIX) => finding::SCENARIO.to_owned(),
+            None if scenario.starts_with(klog_config::PREFIX) => finding::SCENARIO.to_owned(),
             None if scenario.starts_with(within::PREFIX) => names::CUSTOM.to_owned(),
             None => scenario.to_owned(),
         };

@@ -38,7 +38,6 @@ use super::library::{Library, Story};
 use super::models::IMPORT_PREFIX;
 use super::verdict::{Progress, Verdict, judge};
 use super::{CODE, PLAIN_CODE, within};
-use crate::config;
 
 /// What a link without `of` opens.
 const DEFAULT_STORY: &str = "lag-of-one-round";
@@ -775,7 +774,11 @@ impl PageState {
         // Flags can give a scenario other bounds than its name stands for.
         let scenario = library.scenarios().iter().find(|item| item.name == self.of);
         let bounds = text::scope(&self.scope);
-        match (story, scenario.filter(|item| item.sentence != bounds), config::scenario(&self.of)) {
+        match (
+            story,
+            scenario.filter(|item| item.sentence != bounds),
+            klog_config::scenario(&self.of),
+        ) {
             (Some(story), ..) => story.title.clone(),
             (_, Some(item), _) => format!("{}: {}", item.name, item.sentence),
             (_, _, Some((settings, set))) => format!("{set}, with {settings}"),
@@ -810,7 +813,9 @@ impl PageState {
         let is_guided = self.story.as_ref().is_some_and(|story| !story.captions.is_empty());
         let has_own_bounds = is_guided
             || self.is_free_play()
-            || [config::PREFIX, within::PREFIX].iter().any(|prefix| self.of.starts_with(prefix));
+            || [klog_config::PREFIX, within::PREFIX]
+                .iter()
+                .any(|prefix| self.of.starts_with(prefix));
 
         let Obstacles { paused, cut } = &self.obstacles;
         let violated = self.violated.clone();
@@ -946,7 +951,7 @@ fn respelled<'a>(library: &'a dyn Library, typed: &'a str) -> Result<&'a str, St
     let known = stories.chain(library.scenarios().iter().map(|item| item.name.as_str()));
     if known.clone().any(|name| name == typed)
         || typed.starts_with(IMPORT_PREFIX)
-        || typed.starts_with(config::PREFIX)
+        || typed.starts_with(klog_config::PREFIX)
         || typed.starts_with(within::PREFIX)
         || library.story(typed).is_some()
     {

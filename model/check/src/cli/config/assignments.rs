@@ -4,17 +4,16 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use klog_config::evidence::COMMAND_LINE;
+use klog_config::groups::{Flags, PROTOCOL};
+use klog_config::input::File;
+use klog_config::is_setting_of_brokers;
+use klog_config::quoting::{quoted_flag, quoted_setting};
+use klog_config::settings::{Key, OUT_OF_SYNC, RACKS, STORAGE};
 use klog_settings::properties;
 use klog_settings::quoting::{self, HIDDEN, may_have_password};
 use klog_terminal::exit::UsageError;
 use klog_trace::usage::spelled;
-
-use crate::config::evidence::COMMAND_LINE;
-use crate::config::groups::{Flags, PROTOCOL};
-use crate::config::input::File;
-use crate::config::is_setting_of_brokers;
-use crate::config::quoting::{quoted_flag, quoted_setting};
-use crate::config::settings::{Key, OUT_OF_SYNC, RACKS, STORAGE};
 
 const EXAMPLE: &str = "min.insync.replicas=2";
 

@@ -9,13 +9,13 @@ use std::fs;
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
+use klog_config::evidence::Fact;
+use klog_config::input::folder::{Relevance, Role, names_kafka, relevance, role};
+use klog_config::input::{self, File, MAX_MIB, REMEDY};
 use klog_terminal::exit::UsageError;
 use klog_terminal::screen::listed;
 
 use super::assignments;
-use crate::config::evidence::Fact;
-use crate::config::input::folder::{Relevance, Role, names_kafka, relevance, role};
-use crate::config::input::{self, File, MAX_MIB, REMEDY};
 
 /// How many files and folders of one subfolder are looked at, to tell whether it concerns Kafka.
 const MOST_ENTRIES: usize = 500;

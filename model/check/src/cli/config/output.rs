@@ -2,17 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use klog_config::answer::{Answer, Line};
+use klog_config::changes::Change;
+use klog_config::evidence::Evidence;
+use klog_config::gate::{Outcome, Verdict};
+use klog_config::groups::PROTOCOL;
+use klog_config::overview::{self, CAVEAT, HEADER, Judged};
+use klog_config::settings::Key;
+use klog_config::text;
 use klog_terminal::screen::{LINES, WIDTH, column, counted, wrap};
 use serde_json::{Value, json};
-
-use crate::config::answer::{Answer, Line};
-use crate::config::changes::Change;
-use crate::config::evidence::Evidence;
-use crate::config::gate::{Outcome, Verdict};
-use crate::config::groups::PROTOCOL;
-use crate::config::overview::{self, CAVEAT, HEADER, Judged};
-use crate::config::settings::Key;
-use crate::config::text;
 
 /// Screen lines reserved for the prompt and the count of omitted rows.
 const MARGIN: usize = 3;

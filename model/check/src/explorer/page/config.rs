@@ -2,6 +2,12 @@
 
 pub mod form;
 
+use klog_config::answer::{Answer, Verdict};
+use klog_config::evidence::{Doubt, Fact};
+use klog_config::groups::{PROTOCOL, Plan};
+use klog_config::overview::{self, CAVEAT, HEADER, Judged, judge};
+use klog_config::settings::{Key, Settings};
+use klog_config::{Analysis, DEFAULT_FAILURES, Depth, Question, Row, analyse, scenario_name, text};
 use klog_model::KAFKA;
 use klog_search::{Limits, Observer};
 use klog_show::account::with_code;
@@ -14,14 +20,6 @@ use klog_verify::paths::search::cancellation;
 use maud::{Markup, html};
 
 use super::{menus, shell};
-use crate::config::answer::{Answer, Verdict};
-use crate::config::evidence::{Doubt, Fact};
-use crate::config::groups::{PROTOCOL, Plan};
-use crate::config::overview::{self, CAVEAT, HEADER, Judged, judge};
-use crate::config::settings::{Key, Settings};
-use crate::config::{
-    Analysis, DEFAULT_FAILURES, Depth, Question, Row, analyse, scenario_name, text,
-};
 use crate::explorer::library::Library;
 use crate::explorer::query::percent_encode;
 use form::{FAILURES, Fields};

@@ -5,14 +5,14 @@
 
 use std::collections::BTreeMap;
 
+use klog_config::DEFAULT_FAILURES;
+use klog_config::groups::{Flags, PROTOCOL, Plan, plan};
+use klog_config::input::{self, File};
+use klog_config::settings::{Key, OUT_OF_SYNC, RACKS, STORAGE, Settings, has_elr};
 use klog_model::LADDER;
 use klog_verify::names;
 use maud::{Markup, html};
 
-use crate::config::DEFAULT_FAILURES;
-use crate::config::groups::{Flags, PROTOCOL, Plan, plan};
-use crate::config::input::{self, File};
-use crate::config::settings::{Key, OUT_OF_SYNC, RACKS, STORAGE, Settings, has_elr};
 use crate::explorer::query::percent_encode;
 
 pub type Fields = BTreeMap<String, String>;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use klog_check::explorer::verdict::{Verdict, judge};
+use klog_explorer::verdict::{Verdict, judge};
 use klog_search::report::{self, Report, WalkFigures};
 use klog_search::{Checks, Files, Limits};
 use klog_support::{exit, run, sized, unwrapped};

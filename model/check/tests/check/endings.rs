@@ -4,10 +4,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use klog_check::explorer::library::Library as _;
-use klog_check::explorer::models::Models;
-use klog_check::explorer::query::address_of_path;
-use klog_check::explorer::within;
+use klog_explorer::library::Library as _;
+use klog_explorer::link_bounds;
+use klog_explorer::models::Models;
+use klog_explorer::query::address_of_path;
 use klog_model::fault::Fault;
 use klog_search::system::scope::Scope;
 use klog_show::lanes::lanes_text;
@@ -433,7 +433,7 @@ fn random_scope(random: &mut Random, rules: &str) -> Scope {
 fn random_link(random: &mut Random) -> String {
     let rules = random_rules(random);
     let scope = random_scope(random, &rules);
-    let of = format!("{}{}", within::PREFIX, within::encode(&scope));
+    let of = format!("{}{}", link_bounds::PREFIX, link_bounds::encode(&scope));
     let navigator = Models::new("one-crash", Bounds::NOTHING).open(&of, &rules).unwrap();
 
     let mut path = Vec::new();

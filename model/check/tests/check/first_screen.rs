@@ -101,7 +101,7 @@ fn the_commands_are_spelled_as_check_was_started() {
         check.env("CARGO_MANIFEST_DIR", root().join("model/check"));
         commands(check).remove(2)
     };
-    let profile = if klog_check::cli::invocation::IS_RELEASE { " --release" } else { "" };
+    let profile = if klog_check::invocation::IS_RELEASE { " --release" } else { "" };
     assert_eq!(by_cargo(root()), replay(&format!("cargo run{profile} --bin conform --")));
     assert!(by_cargo(&root().join("model")).contains(" --manifest-path "));
 

@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-use klog_check::cli::formats::{Document, Line};
-use klog_check::cli::suite::SuiteFile;
+use klog_check::formats::{Document, Line};
+use klog_check::suite::SuiteFile;
 use klog_support::{exit, files, golden, read, run};
 use klog_trace::trace::{Header, Start, Step};
 use klog_verify::protocol_file::{ProtocolFile, SHIPPED};

@@ -2,11 +2,11 @@
 //!
 //! A list of moves that the page suggests must work however long the user waits between them.
 
-use klog_check::explorer::free::{
+use klog_explorer::free::{
     Link, Obstacles, RECORDS, SCENARIO, automatic, bounds, exposed_follower,
 };
-use klog_check::explorer::models::Models;
-use klog_check::explorer::query::{PageState, Query};
+use klog_explorer::models::Models;
+use klog_explorer::query::{PageState, Query};
 use klog_show::scene::Scene;
 use klog_support::sized;
 use klog_trace::{Action, World as _};

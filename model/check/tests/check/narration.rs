@@ -1,9 +1,9 @@
 //! The Explorer never contradicts itself, and every front end gives the same account of a loss.
 
-use klog_check::explorer::library::Library as _;
-use klog_check::explorer::models::Models;
-use klog_check::explorer::page::fragment;
-use klog_check::explorer::query::{PageState, Query};
+use klog_explorer::library::Library as _;
+use klog_explorer::models::Models;
+use klog_explorer::page::fragment;
+use klog_explorer::query::{PageState, Query};
 use klog_search::system::System;
 use klog_show::ending::Ending;
 use klog_show::narrator::Narration;

@@ -3,10 +3,10 @@
 use std::fs;
 use std::sync::Arc;
 
-use klog_check::cli::formats::{Format, Results};
-use klog_check::explorer::models::Models;
-use klog_check::explorer::page::document;
-use klog_check::explorer::query::{PageState, Query};
+use klog_check::formats::{Format, Results};
+use klog_explorer::models::Models;
+use klog_explorer::page::document;
+use klog_explorer::query::{PageState, Query};
 use klog_model::fault::Detection;
 use klog_search::{Files, Limits};
 use klog_support::{exit, run, run_in};

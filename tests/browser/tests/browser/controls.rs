@@ -3,9 +3,9 @@
 
 use std::process::Command;
 
-use klog_check::explorer::free::{self, Obstacles};
-use klog_check::explorer::library::Library as _;
-use klog_check::explorer::models::Models;
+use klog_explorer::free::{self, Obstacles};
+use klog_explorer::library::Library as _;
+use klog_explorer::models::Models;
 use klog_trace::bounds::Bounds;
 use klog_verify::paths::link::StepCode;
 use serde_json::json;

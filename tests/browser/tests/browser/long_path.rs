@@ -2,10 +2,10 @@
 //!
 //! These pages use the first scenario and the first protocol.
 
-use klog_check::explorer::library::Library as _;
-use klog_check::explorer::models::Models;
-use klog_check::explorer::page::fragment;
-use klog_check::explorer::query::{PageState, Query};
+use klog_explorer::library::Library as _;
+use klog_explorer::models::Models;
+use klog_explorer::page::fragment;
+use klog_explorer::query::{PageState, Query};
 use klog_search::scenario::scenarios;
 use klog_trace::{Action, Connection};
 use klog_verify::paths::link::StepCode;

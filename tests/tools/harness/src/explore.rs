@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use klog::storage::disk::MemDisk;
-use klog_check::explorer::library::{Item, Library, NavigatorCache, Story};
-use klog_check::explorer::models::Models;
 use klog_conform::adapter::{AdapterError, Cluster};
 use klog_conform::lockstep::discarded;
+use klog_explorer::library::{Item, Library, NavigatorCache, Story};
+use klog_explorer::models::Models;
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_trace::trace::Start;
@@ -18,7 +18,7 @@ use klog_verify::paths::model::ModelSide;
 use klog_verify::paths::navigator::{Navigator, Side};
 
 /// The name of the real code in the protocol menu and in links.
-pub const CODE: &str = klog_check::explorer::CODE;
+pub const CODE: &str = klog_explorer::CODE;
 
 /// Runs the implementation in the explorer, within the bounds of a scenario.
 struct CodeSide(ModelSide);
@@ -176,7 +176,7 @@ impl Library for WithCode {
         // `plain-isr`. Each is paired with that model. Any other name is a model alone.
         let protocol = match rules {
             CODE => klog_model::KLOG,
-            klog_check::explorer::PLAIN_CODE => klog_model::PLAIN,
+            klog_explorer::PLAIN_CODE => klog_model::PLAIN,
             _ => return self.models.open(scenario, rules),
         };
         let bounds = self.models.scope(scenario)?;

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::PathBuf;
 
-use klog_check::cli::saving::write_atomically;
+use klog_check::saving::write_atomically;
 use klog_terminal::exit::{self, CommandResult, UsageError};
 use klog_trace::Trace;
 use klog_verify::traces::{FOLDERS, traces_in};

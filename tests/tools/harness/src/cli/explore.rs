@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use klog_check::explorer::library::Library as _;
-use klog_check::explorer::models::Models;
-use klog_check::explorer::serve::Server;
+use klog_explorer::library::Library as _;
+use klog_explorer::models::Models;
+use klog_explorer::serve::Server;
 use klog_verify::names::scenario;
 use klog_verify::traces::{AnyTrace, load_any};
 

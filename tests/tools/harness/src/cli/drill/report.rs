@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use klog_check::cli::drill::as_flag;
+use klog_check::drill::as_flag;
 use klog_drill::drill::{Drill, Promise};
 use klog_drill::forecast::Prediction;
 use klog_drill::line::Line;

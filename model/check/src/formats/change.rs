@@ -1,0 +1,129 @@
+//! Formats what a change adds to the violations of `kafka-4.x`, and what it removes.
+
+use std::collections::BTreeSet;
+
+use klog_model::KAFKA;
+use klog_search::report::Report;
+use klog_search::text::{self, counted};
+use klog_terminal::screen::{paragraphs, wrap};
+use klog_verify::account::cause::gap_title;
+use klog_verify::change::{Change, Finding};
+
+use super::Results;
+use super::run::{only_walked, recorded, steps};
+use super::suite::table;
+use crate::answer::{Detail, answer_among, shortfall, simplified};
+use crate::counterexample;
+
+/// The most scenarios that a sentence names without `--verbose`.
+const MAX_NAMED: usize = 3;
+
+pub fn text(change: &Change, results: &Results<'_>) -> String {
+    let &Results { runs, criterion, verbose, .. } = results;
+    let mut parts = vec![paragraphs(summary(change, results))];
+
+    if let Some(worst) = change.worst() {
+        let run = &runs[worst.run];
+        let row = run.properties.iter().find(|row| row.id == worst.property).expect("it has a row");
+        let mut title = super::title(run) + "\n" + &wrap("within ", &text::bounds_text(run));
+        // This search ran with some of Kafka's gaps fixed by further rules, which the title lists
+        // after the user's.
+        if run.added != runs[0].added {
+            title += "The rules after yours close the gaps that would hide these steps.\n";
+        }
+
+        // The run may have other violations, which Kafka has without the change too.
+        let mut with_one_row = run.clone();
+        with_one_row.properties.retain(|other| other.id == row.id);
+        let alone = std::slice::from_ref(&with_one_row);
+        let verdict = answer_among(criterion, &with_one_row, alone, Detail::of(verbose));
+        parts.extend([title, steps(run, row, runs, verbose)]);
+        parts.push(paragraphs(verdict) + &counterexample::next(run, row));
+    }
+
+    parts.push(recorded(runs));
+    if verbose {
+        parts.push(table(runs));
+    }
+    parts.retain(|part| !part.is_empty());
+    parts.join("\n")
+}
+
+/// Returns the verdict in sentences.
+pub fn summary(change: &Change, results: &Results<'_>) -> Vec<String> {
+    let runs = results.runs;
+    let mut sentences = vec![match properties(&change.adds, runs) {
+        Some(added) => format!("Your change ADDS violations to {KAFKA}: {added}."),
+        None => format!("Your change adds no violation to {KAFKA} in the states searched."),
+    }];
+    let vacuous = runs.iter().find(|run| !run.unreached.is_empty());
+    sentences.extend(vacuous.map(|run| format!("In {}: {}", run.scenario, shortfall(run))));
+
+    let kept: BTreeSet<&str> = change.keeps.iter().flat_map(causes_of).collect();
+    // A counterexample that needs two gaps disappears with either. Name the one that is gone.
+    let removed_causes = |finding: &Finding| {
+        let (stay, gone): (Vec<_>, Vec<_>) =
+            causes_of(finding).into_iter().partition(|cause| kept.contains(cause));
+        if gone.is_empty() { stay } else { gone }
+    };
+    // `removes` has the violations that only the unchanged rules have, and `keeps` those of both.
+    let removed: BTreeSet<&str> = change.removes.iter().flat_map(removed_causes).collect();
+    let describe_removal = |cause: &&str| {
+        let first = change.removes.iter().find(|finding| removed_causes(finding).contains(cause));
+        let scenario = &runs[first.expect("it was removed").run].scenario;
+        let extent = if kept.contains(cause) { " (but not everywhere)" } else { "" };
+        format!("{} in {scenario}{extent}", gap_title(cause))
+    };
+
+    sentences.push(format!("It removes: {}.", or_nothing(removed.iter().map(describe_removal))));
+    sentences.push(format!("It keeps: {}.", or_nothing(kept.iter().copied().map(gap_title))));
+    if !kept.is_empty() && change.adds.is_empty() {
+        sentences.push("Those still fail the run; docs/findings.md describes the gaps.".into());
+    }
+
+    sentences.extend(coverage(change, results));
+    sentences.extend(only_walked(results));
+    sentences.extend(runs.first().and_then(simplified));
+    sentences
+}
+
+fn coverage(change: &Change, results: &Results<'_>) -> Vec<String> {
+    let tried = counted(change.tried as u64, "scenarios");
+    let exhausted = change.tried - change.bounded.len();
+    let mut sentences =
+        vec![format!("Compared {tried} with and without the change, and exhausted {exhausted}.")];
+    for (label, scenarios) in [
+        ("Bounded (see --max-states)", &change.bounded[..]),
+        ("A violation that is kept could hide a new one in", &change.masked),
+        ("NOT tried, because the run ended", &change.untried),
+        ("NOT tried with your sizes and settings", results.left_out),
+    ] {
+        if scenarios.len() > MAX_NAMED && !results.verbose {
+            let count = scenarios.len();
+            sentences.push(format!("{label}: {count} scenarios (--verbose names them)."));
+        } else if !scenarios.is_empty() {
+            sentences.push(format!("{label}: {}.", scenarios.join(", ")));
+        }
+    }
+    sentences
+}
+
+/// Lists each property once, with the first scenario that shows it.
+fn properties(findings: &[Finding], runs: &[Report]) -> Option<String> {
+    let mut seen = BTreeSet::new();
+    let first = findings.iter().filter(|finding| seen.insert(finding.property));
+    let phrases = first.map(|Finding { property, run, gaps }| {
+        let with = if gaps.is_empty() { "" } else { ", together with " };
+        format!("{property} (in {}{with}{})", runs[*run].scenario, gaps.join(" and "))
+    });
+    (!findings.is_empty()).then(|| or_nothing(phrases))
+}
+
+/// The gaps behind a finding, or else its property.
+fn causes_of(finding: &Finding) -> Vec<&'static str> {
+    if finding.gaps.is_empty() { vec![finding.property] } else { finding.gaps.clone() }
+}
+
+fn or_nothing(items: impl Iterator<Item = String>) -> String {
+    items.reduce(|list, item| format!("{list}, {item}")).unwrap_or_else(|| "nothing".into())
+}

@@ -787,7 +787,8 @@ pub fn violations<W: World>(world: &W) -> impl Iterator<Item = (&'static str, Re
 }
 
 /// The three kinds of goal that a report lists.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum Kind {
     /// An invariant, which must hold in every state.
     Always,

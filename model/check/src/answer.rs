@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use klog_model::PLAIN;
-use klog_search::report::{Outcome, Report, Row, WalkFigures};
+use klog_search::report::{Cutoff, Outcome, Report, Row, WalkFigures};
 use klog_search::system::System;
 use klog_search::text::{self, counted};
 use klog_search::walks::Searches;
@@ -150,14 +150,13 @@ fn no_new_loss(runs: &[Report]) -> Vec<String> {
 /// Whether the user has named a property. A search for one still reports the losses that it meets.
 pub fn asks_for_one_property(run: &Report) -> bool {
     // The rows of losses are the witnesses that also have an entry among the properties.
-    let is_loss =
-        |row: &&Row| row.kind == Kind::Witness.name() && Property::by_id(row.id).is_some();
+    let is_loss = |row: &&Row| row.kind == Kind::Witness && Property::by_id(row.id).is_some();
     run.properties.iter().filter(|row| !is_loss(row)).count() <= 1
 }
 
 /// Whether walks have looked for every violation in vain, but for no other loss.
 fn ignores_other_losses(run: &Report) -> bool {
-    let is_unbroken = |row: &Row| row.kind != Kind::Witness.name() && row.path.is_none();
+    let is_unbroken = |row: &Row| row.kind != Kind::Witness && row.path.is_none();
     run.properties.len() > 1 && run.properties.iter().all(is_unbroken)
 }
 
@@ -256,7 +255,7 @@ pub fn findings(run: &Report) -> String {
 pub fn worst_violation(run: &Report) -> Option<&Row> {
     let rank = |row: &&Row| {
         let is_loss = row.id == CommittedSurvives.id();
-        let is_invariant = row.kind == Kind::Always.name();
+        let is_invariant = row.kind == Kind::Always;
         let is_stated = row.expression.is_some();
         (Reverse((is_loss, is_stated, is_invariant)), row.steps.unwrap_or(usize::MAX))
     };
@@ -476,7 +475,7 @@ pub fn shortfall(run: &Report) -> String {
         _ if !run.complete() && run.violated().next().is_some() => {
             format!("The search is {}.", text::verdict(run))
         }
-        _ if run.bounded_by == Some(in_force::MERGED_STEPS) => needs_full_interleaving(run),
+        _ if run.bounded_by == Some(Cutoff::MergedSteps) => needs_full_interleaving(run),
         _ if !run.complete() => format!("No violation found so far: {}.", text::verdict(run)),
         Verdict::Error => "The audit FAILED, so this result cannot be trusted.".into(),
         // The search is complete, but a property depends on states beyond the bounds.
@@ -501,7 +500,7 @@ pub fn unchecked(run: &Report) -> Option<String> {
 
 /// Says that a search for all invariants has not checked progress, if that is so.
 fn unchecked_progress(run: &Report) -> Option<String> {
-    let has_progress = run.properties.iter().any(|row| row.kind == Kind::Progress.name());
+    let has_progress = run.properties.iter().any(|row| row.kind == Kind::Progress);
     let is_said = !has_progress && !asks_for_one_property(run);
     is_said.then(|| "Progress was not checked; --progress adds it.".to_owned())
 }
@@ -513,7 +512,7 @@ fn what_holds(runs: &[Report]) -> Option<String> {
     let has_loss = runs.iter().any(|run| run.loss().is_some());
     let failures = format!(" {}", with_failures(runs));
 
-    let is_property = |row: &&Row| row.kind != Kind::Witness.name();
+    let is_property = |row: &&Row| row.kind != Kind::Witness;
     let properties: Vec<&Row> = run.properties.iter().filter(is_property).collect();
     // Without a property, the search was for one witness, which is its first row.
     let holds = match (&properties[..], run.properties.first()) {

@@ -10,7 +10,7 @@ pub(super) mod suite;
 
 use std::fmt;
 
-use klog_search::report::{Outcome, Report, Row};
+use klog_search::report::{Cutoff, Outcome, Report, Row};
 use klog_search::text;
 use klog_terminal::ci::workflow_command;
 use klog_verify::change::Change;
@@ -174,7 +174,8 @@ pub enum Line<'a> {
         /// What ended a bounded search: `depth`, `states`, `time`, `memory`, `interruption`,
         /// `goal`, `violation`, `walks`, `merged steps`, `panic`, `rules`, `disk` or `worker`. Null
         /// if it was exhausted.
-        bounded_by: Option<&'static str>,
+        #[schemars(with = "Option<String>")]
+        bounded_by: Option<Cutoff>,
         /// The verdict of this run.
         result: Verdict,
         /// The verdict in sentences.
@@ -365,7 +366,7 @@ mod tests {
     #[test]
     fn an_interrupted_search_does_not_deny_its_violation() {
         let mut run = loss();
-        run.bounded_by = Some("interruption");
+        run.bounded_by = Some(Cutoff::Interruption);
         assert_eq!(shortfall(&run), "The search is bounded by interruption.");
     }
 

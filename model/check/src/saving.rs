@@ -40,7 +40,7 @@ pub fn record_paths(
     let mut result = Ok(());
     for row in &mut report.properties {
         let Some(path) = &row.path else { continue };
-        let verdict = if row.kind == Kind::Witness.name() { "witnessed" } else { "violated" };
+        let verdict = if row.kind == Kind::Witness { "witnessed" } else { "violated" };
         let property = invariants::text_of(row).unwrap_or_else(|| row.id.to_owned());
         let purpose = Purpose { scenario: &scenario, property: &property, verdict };
         let trace = record(&system, path, &purpose);

@@ -492,7 +492,7 @@ impl SuiteRow {
     }
 
     fn set_expectations(&self, report: &mut Report) {
-        let applies = |kind| self.property.is_some() || kind != Kind::Witness.name();
+        let applies = |kind| self.property.is_some() || kind != Kind::Witness;
         for row in report.properties.iter_mut().filter(|row| applies(row.kind)) {
             row.expected = Some(self.expect.into());
             row.expected_steps = self.steps;

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use klog_search::Limits;
-use klog_search::report::{Job, Report};
+use klog_search::report::{Cutoff, Job, Report};
 use klog_terminal::exit::UsageError;
 use klog_terminal::parallel::parallel_map;
 use klog_trace::usage::print_error;
@@ -67,7 +67,8 @@ pub fn run_each(
 fn is_last(report: &Report) -> bool {
     // `bounded_by` is `None` for an exhausted search. A limit on states, depth or memory is for
     // each search, whereas the time, for example, is up for all of them.
-    let may_go_on = matches!(report.bounded_by, None | Some("states" | "depth" | "memory"));
+    let may_go_on =
+        matches!(report.bounded_by, None | Some(Cutoff::States | Cutoff::Depth | Cutoff::Memory));
     !may_go_on || has_unknown_violation(report)
 }
 
@@ -85,7 +86,7 @@ fn select(results: Vec<Result<Report, ResumeError>>) -> Result<Vec<Report>, Usag
     }
 
     // A later search may have found a violation before the time was up.
-    let is_cut = |run: &Report| matches!(run.bounded_by, Some("time" | "interruption"));
+    let is_cut = |run: &Report| matches!(run.bounded_by, Some(Cutoff::Time | Cutoff::Interruption));
     if runs.last().is_some_and(|run| is_cut(run) && !has_unknown_violation(run))
         && let Some(later) = results.flatten().find(has_unknown_violation)
     {

@@ -103,7 +103,7 @@ fn system(job: &Job, asked: &Arc<Asked>, is_audit: bool) -> System {
 fn row(invariant: &dyn Invariant, path: Option<Vec<Action>>, is_exhausted: bool) -> Row {
     Row {
         id: invariant.id(),
-        kind: Kind::Always.name(),
+        kind: Kind::Always,
         expression: Some(invariant.expression()),
         result: Outcome::of(Kind::Always, path.is_some(), is_exhausted),
         expected: None,

@@ -3,6 +3,7 @@
 //! Each goal is one [`Row`] of the report. A property of the kind `Witness` is a loss that the
 //! configuration may allow, so finding it is no violation.
 
+mod cutoff;
 pub mod walks;
 
 use std::time::Instant;
@@ -17,6 +18,7 @@ use levelwise::{Bound, ResumeError};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+pub use self::cutoff::Cutoff;
 pub use crate::Counts;
 use crate::job::Findings;
 pub use crate::job::{Expectation, Job, Method, Subject};
@@ -61,7 +63,8 @@ pub struct Row {
     /// Property or witness id.
     pub id: &'static str,
     /// `always`, `witness` or `progress`.
-    pub kind: &'static str,
+    #[schemars(with = "String")]
+    pub kind: Kind,
     /// The expression, if the row is an invariant that the user has stated.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expression: Option<String>,
@@ -88,7 +91,7 @@ pub struct Row {
 impl Row {
     /// Whether the row is a property that was neither proven nor violated.
     pub fn is_open(&self) -> bool {
-        self.kind != Kind::Witness.name() && self.result == Outcome::NotFound
+        self.kind != Kind::Witness && self.result == Outcome::NotFound
     }
 
     /// Whether this row is as expected. An unknown path length matches any expected length.
@@ -139,7 +142,8 @@ pub struct Report {
     /// `exhausted` or `bounded`.
     pub verdict: &'static str,
     /// What ended a bounded search.
-    pub bounded_by: Option<&'static str>,
+    #[schemars(with = "Option<String>")]
+    pub bounded_by: Option<Cutoff>,
     /// Generated states, the initial one included.
     pub generated: u64,
     /// Distinct states.
@@ -237,7 +241,7 @@ impl Report {
             symbolic: false,
             walks: None,
             verdict: if figures.bound.is_some() { "bounded" } else { "exhausted" },
-            bounded_by: figures.bound.map(Bound::name),
+            bounded_by: figures.bound.map(Cutoff::from),
             generated: figures.generated,
             unique: figures.unique,
             depth: figures.depth,
@@ -280,7 +284,7 @@ impl Report {
     }
 
     /// Marks an exhausted search as bounded, so that no property is said to hold.
-    pub fn bound_by(&mut self, reason: &'static str) {
+    pub fn bound_by(&mut self, reason: Cutoff) {
         self.verdict = "bounded";
         self.bounded_by = Some(reason);
         for row in self.properties.iter_mut().filter(|row| row.result == Outcome::Holds) {
@@ -295,12 +299,12 @@ impl Report {
 
     /// Whether the space was exhausted, or the search's single goal was found.
     pub fn complete(&self) -> bool {
-        self.exhausted() || self.bounded_by == Some(Bound::Goal.name())
+        self.exhausted() || self.bounded_by == Some(Cutoff::Goal)
     }
 
     /// Whether the run is complete, or reached its planned depth ([`Self::levels`]).
     pub fn as_far_as_asked(&self) -> bool {
-        let at_level = self.bounded_by == Some(Bound::Depth.name());
+        let at_level = self.bounded_by == Some(Cutoff::Depth);
         self.complete() || (at_level && self.levels.map(u64::from) == Some(self.depth))
     }
 
@@ -428,7 +432,7 @@ fn run_once(
     let mut report =
         Report::new(job::subject(job), found.figures, counter_names, properties, started);
     if ended_at_violation {
-        report.bounded_by = Some("violation");
+        report.bounded_by = Some(Cutoff::Violation);
     }
     if found.is_symbolic {
         report.symbolic = true;
@@ -454,7 +458,7 @@ fn row(job: &Job, found: &SearchResult, goal: Goal) -> Row {
 
     Row {
         id,
-        kind: kind.name(),
+        kind,
         expression: None,
         result: Outcome::of(kind, found.has_hit(goal), is_settled),
         expected: expected.map(|(outcome, _)| outcome),

@@ -2,12 +2,12 @@
 
 use std::fmt::Write as _;
 
-use klog_trace::Acks;
-use klog_trace::Elections;
 use klog_trace::bounds::{Bounds, Budget, Clock, Elr, Flush, Interleaving, Metadata, Unclean};
+use klog_trace::{Acks, Elections};
+
+use crate::report::Cutoff;
 pub use klog_trace::usage::{counted, thousands};
 
-use crate::report::walks::ALL_TAKEN;
 use crate::report::{Audit, Outcome, Report, Row, WalkFigures};
 use crate::system::scope::{Scope, never_together};
 use crate::{DISAGREEMENT, ModelPanic};
@@ -27,10 +27,10 @@ pub fn verdict(report: &Report) -> String {
 pub fn ending(report: &Report) -> String {
     match report.bounded_by {
         None => "exhausted".into(),
-        Some("goal") => "ended at the goal".into(),
-        Some("violation") => "ended after a violation".into(),
-        Some(ALL_TAKEN) => "bounded".into(),
-        Some(by) => format!("bounded by {by}"),
+        Some(Cutoff::Goal) => "ended at the goal".into(),
+        Some(Cutoff::Violation) => "ended after a violation".into(),
+        Some(Cutoff::Walks) => "bounded".into(),
+        Some(by) => format!("bounded by {}", by.name()),
     }
 }
 
@@ -133,7 +133,7 @@ pub fn details(report: &Report) -> String {
         .map(|row| {
             let unknown = row.result == Outcome::NotFound && !report.complete();
             let note = if unknown || row.as_expected() { "" } else { "NOT AS EXPECTED" };
-            [row.kind.into(), row.id.into(), row_text(row, report.exhausted()), note.into()]
+            [row.kind.name().into(), row.id.into(), row_text(row, report.exhausted()), note.into()]
         })
         .collect();
 

@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 
 use klog_model::Protocol;
 use klog_model::epoch::OVERFLOW;
-use klog_search::report::{Job, Report};
+use klog_search::report::{Cutoff, Job, Report};
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_search::system::state::StateExt as _;
@@ -177,7 +177,7 @@ pub fn cut_short(
     }
 
     let mut report = search(&Limits { states: Some(ENDLESS_STATES), ..limits.clone() })?;
-    if report.bounded_by == Some("states") {
+    if report.bounded_by == Some(Cutoff::States) {
         report.panic = Some(ModelPanic { message: OVERFLOW.to_owned(), path: Vec::new() });
     }
     Ok(report)
@@ -188,7 +188,7 @@ pub fn cut_short(
 pub fn take(report: &mut Report) -> Option<String> {
     let sentence = sentence(&report.panic.as_ref()?.message)?;
     report.panic = None;
-    report.bounded_by = Some("rules");
+    report.bounded_by = Some(Cutoff::Rules);
     Some(sentence)
 }
 

@@ -369,7 +369,7 @@ fn culprits(row: &Row, system: &System) -> Vec<Fault> {
 }
 
 fn is_stall(row: &Row) -> bool {
-    row.kind == Kind::Progress.name()
+    row.kind == Kind::Progress
 }
 
 fn rules_of(faults: &[Fault]) -> impl Iterator<Item = &'static str> {

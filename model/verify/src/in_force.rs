@@ -5,16 +5,14 @@
 
 use klog_model::fault::{Detection, Fault};
 use klog_model::{KLOG, Protocol};
-use klog_search::report::Report;
+use klog_search::report::{Cutoff, Report};
 use klog_trace::bounds::Interleaving;
 
 use crate::names;
+use crate::rule::forms::Form;
 use crate::rule::reading::expression;
 use crate::rule::reductions::hidden_from;
-use crate::rule::{Line, forms::Form, replaces};
-
-/// What bounds a search whose merged steps hide something from a changed rule.
-pub const MERGED_STEPS: &str = "merged steps";
+use crate::rule::{Line, replaces};
 
 /// The rules that one fault, line or protocol file replaces. A search must ask one of them.
 pub type Replaced = Vec<&'static str>;
@@ -130,7 +128,7 @@ pub fn require_searched(protocol: &Protocol, changes: &[Replaced], runs: &mut [R
         run.unreached.extend(&unasked);
 
         if is_hidden && run.bounds.interleaving == Interleaving::Merged {
-            run.bound_by(MERGED_STEPS);
+            run.bound_by(Cutoff::MergedSteps);
         }
     }
 }

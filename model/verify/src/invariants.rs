@@ -7,7 +7,7 @@ use std::sync::Arc;
 use klog_lang::Invariant;
 use klog_model::Protocol;
 use klog_search::invariant::{self, MAX_INVARIANTS};
-use klog_search::report::{Audit, Job, Report, Row};
+use klog_search::report::{Audit, Cutoff, Job, Report, Row};
 use klog_search::system::scope::Scope;
 use klog_search::system::state::StateView;
 use klog_search::{Files, Limits};
@@ -153,7 +153,7 @@ impl Invariants {
         let mut own = self.search_alone(job, &briefly, options)?;
         let may_end = |run: &Report| options.ends_early && run.violated().next().is_some();
 
-        let has_more = own.bounded_by == Some("states") && few != limits.states;
+        let has_more = own.bounded_by == Some(Cutoff::States) && few != limits.states;
         // If that search can never end, the run cannot pass, however far the other one goes.
         let is_unlimited =
             limits.states.is_none() && limits.depth.is_none() && limits.deadline.is_none();
@@ -173,8 +173,8 @@ impl Invariants {
         }
 
         join(&mut report, own);
-        if may_end(&report) && report.bounded_by == Some("states") && few != limits.states {
-            report.bounded_by = Some("violation");
+        if may_end(&report) && report.bounded_by == Some(Cutoff::States) && few != limits.states {
+            report.bounded_by = Some(Cutoff::Violation);
         }
         Ok(report)
     }

@@ -21,7 +21,7 @@ use klog_model::rules::{RuleInfo, Rules};
 use klog_model::{KLOG, PLAIN, Protocol};
 use klog_search::failure::Failure;
 use klog_search::job::Method;
-use klog_search::report::{self, Job, Outcome, Report, Row, walks};
+use klog_search::report::{self, Cutoff, Job, Outcome, Report, Row, walks};
 use klog_search::scenario::{self, Scenario};
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
@@ -421,7 +421,7 @@ impl Sweep {
             let report =
                 self.search(&stage, &runs, &Limits { states: capped, ..limits.clone() }, search)?;
             // Only the cap, and not the user's own limit, earns a second attempt.
-            if report.bounded_by == Some("states") && capped != limits.states {
+            if report.bounded_by == Some(Cutoff::States) && capped != limits.states {
                 postponed.push((runs.len(), stage));
             }
             let is_last = self.ends_with(&report);
@@ -528,7 +528,7 @@ impl Sweep {
 /// progress property harder to reach. So such a property may hold although it is violated with the
 /// reduction, but not the other way round.
 fn is_stall_in_doubt(run: &Report) -> bool {
-    run.symmetry && run.violated().any(|row| row.kind == Kind::Progress.name())
+    run.symmetry && run.violated().any(|row| row.kind == Kind::Progress)
 }
 
 /// Without the ELR, a power loss breaks the guarantee under any rules (KIP-966). Returns whether
@@ -554,7 +554,7 @@ pub(crate) fn replays(row: &Row, system: &System) -> bool {
 pub(crate) fn ends_sweep(run: &Report) -> bool {
     match &run.panic {
         Some(panic) => abort::Abort::of(&panic.message) != abort::Abort::EpochOverflow,
-        None => matches!(run.bounded_by, Some("interruption" | "time" | "disk")),
+        None => run.bounded_by.is_some_and(Cutoff::ends_every_search),
     }
 }
 
@@ -625,7 +625,7 @@ pub fn new_loss(run: &Report) -> Option<&Row> {
 pub fn decisive(runs: &[Report]) -> Option<&Report> {
     let kinds: [fn(&Report) -> bool; 5] = [
         |run| hits(run, CommittedSurvives.id()),
-        |run| run.violated().any(|row| row.kind == Kind::Always.name()),
+        |run| run.violated().any(|row| row.kind == Kind::Always),
         |run| new_loss(run).is_some(),
         |run| run.violated().next().is_some(),
         |run| !run.unreached.is_empty(),
@@ -719,7 +719,7 @@ mod tests {
         let protocol = Protocol::plain();
         let sweep = Sweep { protocol, only: None, checks: Checks::Safety, symmetry: true };
         let bounds = |limits: &Limits| {
-            let mut causes = ["states", "time"].into_iter();
+            let mut causes = [Cutoff::States, Cutoff::Time].into_iter();
             let mut search = |job: &Job, _: &Limits| {
                 let few = Limits { states: Some(10), ..Limits::default() };
                 let mut report = report::run(job, &few, &Files::default())?;
@@ -729,8 +729,8 @@ mod tests {
             let runs = sweep.run(limits, &mut search).unwrap();
             runs.iter().map(|run| run.bounded_by).collect::<Vec<_>>()
         };
-        assert_eq!(bounds(&Limits::default()), [Some("time"); 2]);
+        assert_eq!(bounds(&Limits::default()), [Some(Cutoff::Time); 2]);
         let of_user = Limits { states: Some(10), ..Limits::default() };
-        assert_eq!(bounds(&of_user), [Some("states"), Some("time")]);
+        assert_eq!(bounds(&of_user), [Some(Cutoff::States), Some(Cutoff::Time)]);
     }
 }

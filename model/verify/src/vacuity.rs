@@ -9,10 +9,11 @@ use klog_model::Protocol;
 use klog_model::rules::Rules;
 use klog_search::failure::Failure;
 use klog_search::report::walks::is_fruitless;
-use klog_search::report::{self, Job, Outcome, Report, Unmet};
+use klog_search::report::{self, Cutoff, Job, Outcome, Report, Unmet};
 use klog_search::system::scope::Scope;
 use klog_search::text::{self, counted};
 use klog_search::{Engine, Files, Limits, Observer, scenario};
+use klog_terminal::screen::listed;
 use klog_trace::Acks;
 use klog_trace::bounds::{Bounds, Budget, Clock, Elr};
 use klog_trace::property::Property::{self, DataLoss, ReadDataLoss};
@@ -20,8 +21,6 @@ use klog_trace::property::{Checked, Kind};
 use klog_trace::witness::Witness::{
     self, Acknowledged, AnsweredByAppend, LagOfOneRound, ReadToTheEnd,
 };
-
-use klog_terminal::screen::listed;
 
 fn count_of(kind: Failure, count: u8) -> String {
     match (kind, count) {
@@ -411,7 +410,7 @@ fn probe_until(job: &Job, limits: &Limits, suffices: &dyn Fn(&Report) -> bool) -
     loop {
         limits.states = Some(states);
         let probed = report::run(&whole, &limits, &Files::default()).expect("only files can fail");
-        if suffices(&probed) || probed.bounded_by != Some("states") {
+        if suffices(&probed) || probed.bounded_by != Some(Cutoff::States) {
             return probed;
         }
         states *= 8;

@@ -3,14 +3,13 @@
 //!
 //! A witness does not count as missing if the search stopped at a limit.
 
-use klog_search::report::{Audit, Outcome, Report, Row};
+use klog_search::report::{Audit, Cutoff, Outcome, Report, Row};
 use klog_search::scenario;
+use klog_terminal::exit;
 use klog_trace::bounds::Bounds;
 use klog_trace::property::Kind;
 use schemars::JsonSchema;
 use serde::Serialize;
-
-use klog_terminal::exit;
 
 /// What a command concludes. If several apply, the first of these is given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
@@ -56,7 +55,7 @@ impl Verdict {
     pub fn of_search(run: &Report) -> Self {
         if run.panic.is_some() || run.audit == Some(Audit::Differs) {
             Self::Error
-        } else if run.bounded_by == Some("interruption") {
+        } else if run.bounded_by == Some(Cutoff::Interruption) {
             Self::Interrupted
         } else if !run.unreached.is_empty() || run.properties.iter().any(|row| is_missing(run, row))
         {
@@ -137,7 +136,7 @@ impl Criterion {
             return differs.then_some(Verdict::Unexpected);
         }
         match row.result {
-            Outcome::Violated if row.kind == Kind::Progress.name() => Some(Verdict::Stalled),
+            Outcome::Violated if row.kind == Kind::Progress => Some(Verdict::Stalled),
             Outcome::Violated => Some(Verdict::Violated),
             Outcome::Witnessed => {
                 // A loss fails the command if the user chose the bounds. So does one that only the

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use klog_model::Protocol;
 use klog_model::fault::Fault;
-use klog_search::report::{self, Job, Report, walks};
+use klog_search::report::{self, Cutoff, Job, Report, walks};
 use klog_search::walks::{Sizes, Walks};
 use klog_search::{Checks, Files, Limits};
 use klog_terminal::exit;
@@ -176,7 +176,7 @@ fn judge(change: &Change, args: &Args) -> (Outcome, String) {
         return (Outcome::FalsePass, id.into());
     }
     if in_force::needs_full_interleaving(&sweep.protocol).is_some() {
-        return (Outcome::Undecided, in_force::MERGED_STEPS.into());
+        return (Outcome::Undecided, Cutoff::MergedSteps.name().into());
     }
 
     let everywhere = sweep_of(&change.wrong);

@@ -2,7 +2,7 @@
 //!
 //! `plain-isr` has one *known* violation, the stale truncation. Every other violation is *unknown*.
 
-use klog_search::report::{Outcome, Report, Row};
+use klog_search::report::{Cutoff, Outcome, Report, Row};
 use klog_search::system::scope::Scope;
 use klog_search::text::{self, thousands};
 use klog_terminal::screen::{paragraphs, wrap};
@@ -45,7 +45,7 @@ pub fn text(runs: &[Report], verbose: bool) -> String {
     }
     // Say what was not checked, unless a violation or the one requested goal has settled the
     // question.
-    if has_counters && failed.is_none() && run.bounded_by != Some("goal") {
+    if has_counters && failed.is_none() && run.bounded_by != Some(Cutoff::Goal) {
         notes += &paragraphs(left_out(runs, &scopes));
     }
     parts.push(notes);

@@ -54,7 +54,7 @@ fn suite(results: &Results<'_>, run: &Report) -> Suite {
 
 /// A witness of which nothing was expected cannot fail. It passes only if its result is good news.
 fn why_untested(run: &Report, row: &Row) -> Option<String> {
-    if row.kind != Kind::Witness.name() || row.expected.is_some() {
+    if row.kind != Kind::Witness || row.expected.is_some() {
         return None;
     }
     let is_loss = Property::by_id(row.id).is_some();

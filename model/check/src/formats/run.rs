@@ -3,14 +3,13 @@
 use std::fmt::Write as _;
 
 use klog_model::fault::{Detection, Fault};
-use klog_search::report::{Outcome, Report, Row, walks};
+use klog_search::report::{Cutoff, Outcome, Report, Row, walks};
 use klog_search::text::{self, counted};
 use klog_terminal::screen::{next_command, paragraphs, wrap};
 use klog_trace::bounds::Elr;
 use klog_trace::property::Kind;
 use klog_trace::property::Property::{AcknowledgedHonestly, CommittedSurvives, OneCopySuffices};
 use klog_verify::account::GUARANTEE;
-use klog_verify::in_force::MERGED_STEPS;
 use klog_verify::suite;
 use klog_verify::sweep::{decisive, hits, new_loss};
 use klog_verify::vacuity::{unasked_rules, with_failures};
@@ -35,7 +34,7 @@ pub fn text(results: &Results<'_>) -> String {
     let runs = results.runs;
     let [.., last] = runs else { return String::new() };
     // Whether the search for one requested goal, other than a loss, has reached it.
-    let found_goal = last.bounded_by == Some("goal") && last.loss().is_none();
+    let found_goal = last.bounded_by == Some(Cutoff::Goal) && last.loss().is_none();
     let broken = runs.iter().find(|run| Verdict::of_search(run) == Verdict::Error);
 
     // `decisive` returns the run with the worst finding, if any run has one.
@@ -169,7 +168,7 @@ pub fn untried(run: &Report) -> Option<String> {
         || run.scenario == walks::SCENARIO
         || is_caught
         || is_vacuous
-        || run.bounded_by == Some(MERGED_STEPS)
+        || run.bounded_by == Some(Cutoff::MergedSteps)
         || cut_short(run).is_some()
     {
         return None;
@@ -239,7 +238,7 @@ fn coverage(runs: &[Report]) -> String {
 
 /// Returns the reason if this run aborted the whole command.
 fn cut_short(run: &Report) -> Option<String> {
-    matches!(run.bounded_by, Some("interruption" | "time" | "disk")).then(|| text::verdict(run))
+    run.bounded_by.is_some_and(Cutoff::ends_every_search).then(|| text::verdict(run))
 }
 
 fn failures(run: &Report) -> impl Iterator<Item = &Row> {
@@ -337,7 +336,7 @@ fn known(name: &str, runs: &[Report]) -> Option<String> {
 /// Gives the verdict of a sweep in which no search was bounded.
 fn all_hold(runs: &[Report]) -> String {
     let rows = &runs[0].properties;
-    let checked: Vec<_> = rows.iter().filter(|row| row.kind != Kind::Witness.name()).collect();
+    let checked: Vec<_> = rows.iter().filter(|row| row.kind != Kind::Witness).collect();
     // A row is open if its answer depends on states beyond the bounds.
     let open = runs.iter().filter(|run| run.properties.iter().any(Row::is_open)).count();
     let what = match checked[..] {
@@ -347,7 +346,7 @@ fn all_hold(runs: &[Report]) -> String {
         }
         [] => format!("{} cannot happen", rows[0].id),
         [row] => format!("{} holds", row.id),
-        _ if checked.iter().any(|row| row.kind == Kind::Progress.name()) => {
+        _ if checked.iter().any(|row| row.kind == Kind::Progress) => {
             "every invariant and progress property holds".into()
         }
         _ => "progress was not checked, and every invariant holds".into(),
@@ -368,8 +367,7 @@ fn all_hold(runs: &[Report]) -> String {
     }
 
     let mut verdict = format!("Exhausted: {}. Within their bounds {what}.", searched.join("; "));
-    let has_progress =
-        |run: &Report| run.properties.iter().any(|row| row.kind == Kind::Progress.name());
+    let has_progress = |run: &Report| run.properties.iter().any(|row| row.kind == Kind::Progress);
     if has_progress(&runs[0]) && !widest.iter().all(has_progress) {
         let _ = write!(verdict, " With {}, progress was not checked.", text::any_failures(most));
     }
@@ -387,7 +385,7 @@ fn largest_cluster(runs: &[Report]) -> Option<String> {
 
 /// Gives the verdict of a sweep in which these searches were bounded.
 fn unfinished(bounded: &[&Report]) -> String {
-    if bounded[0].bounded_by == Some(MERGED_STEPS) {
+    if bounded[0].bounded_by == Some(Cutoff::MergedSteps) {
         return needs_full_interleaving(bounded[0]);
     }
 
@@ -399,7 +397,7 @@ fn unfinished(bounded: &[&Report]) -> String {
         list.push(format!("{more} more"));
     }
 
-    let is_limited = bounded.iter().any(|run| run.bounded_by == Some("states"));
+    let is_limited = bounded.iter().any(|run| run.bounded_by == Some(Cutoff::States));
     let remedy = if is_limited { " Raise --max-states, or name the failures to try." } else { "" };
     format!("No violation found so far. Not exhausted: {}.{remedy}", list.join(", "))
 }

@@ -2,22 +2,19 @@
 
 use std::time::Instant;
 
-use crate::job::{self, Job};
-use crate::system::scope::Scope;
-use crate::walks::aim::Aim;
-use crate::walks::{Finding, Reach, Walked, Walks, can_reach, needed_by};
-use crate::{Goal, Limits, Statistics};
 use klog_trace::ActionKind;
 use klog_trace::bounds::Bounds;
 use levelwise::Bound;
 
-use crate::report::{Outcome, Report, Row, Unmet, WalkFigures};
+use crate::job::{self, Job};
+use crate::report::{Cutoff, Outcome, Report, Row, Unmet, WalkFigures};
+use crate::system::scope::Scope;
+use crate::walks::aim::Aim;
+use crate::walks::{Finding, Reach, Walked, Walks, can_reach, needed_by};
+use crate::{Goal, Limits, Statistics};
 
 /// The scenario in the report of walks through several clusters.
 pub const SCENARIO: &str = "walks";
-
-/// What bounds the walks that find nothing.
-pub const ALL_TAKEN: &str = "walks";
 
 /// Takes the walks. If they have several clusters, the report has the bounds that its finding
 /// needs, or else those of the largest cluster.
@@ -46,9 +43,9 @@ pub fn run(scenario: &str, walks: &Walks, limits: &Limits) -> Report {
     // Walks never exhaust a state space, so the report always names a bound. Walks that seek every
     // property end at a goal only if they have found a violation.
     report.bounded_by = Some(match walked.bound {
-        None => ALL_TAKEN,
-        Some(Bound::Goal) if walks.only.is_none() => "violation",
-        Some(bound) => bound.name(),
+        None => Cutoff::Walks,
+        Some(Bound::Goal) if walks.only.is_none() => Cutoff::Violation,
+        Some(bound) => bound.into(),
     });
     report
 }
@@ -74,7 +71,7 @@ fn row(goal: Goal, walked: &Walked) -> Row {
     let is_settled = false;
     Row {
         id,
-        kind: kind.name(),
+        kind,
         expression: None,
         result: Outcome::of(kind, path.is_some(), is_settled),
         expected: None,
@@ -136,5 +133,5 @@ fn unmet(aim: &Aim, reach: &Reach) -> Vec<Unmet> {
 /// Whether these are walks that were all taken, found nothing, and are not vacuous.
 pub fn is_fruitless(report: &Report) -> bool {
     let has_path = report.properties.iter().any(|row| row.path.is_some());
-    report.bounded_by == Some(ALL_TAKEN) && !has_path && report.unreached.is_empty()
+    report.bounded_by == Some(Cutoff::Walks) && !has_path && report.unreached.is_empty()
 }

@@ -287,11 +287,10 @@ pub enum Interleaving {
 
 /// Defines [`Budget`] from one row per kind.
 ///
-/// The row `PowerLosses { field: power_losses, label: "power losses" }` defines the variant
-/// `Budget::PowerLosses`. For it, [`Bounds::budget`] returns `self.power_losses`, and
-/// [`Budget::label`] returns `"power losses"`.
+/// The row `PowerLosses { field: power_losses, .. }` defines the variant `Budget::PowerLosses`, for
+/// which [`Bounds::budget`] returns `self.power_losses`, and the flag `--power-losses`.
 macro_rules! budgets {
-    ($($name:ident { field: $field:ident, label: $label:literal },)+) => {
+    ($($name:ident { field: $field:ident, label: $label:literal, help: $help:literal, },)+) => {
         /// A kind of disruption. [`Bounds`] limits how often each kind may occur.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[expect(missing_docs, reason = "each is the field of that name")]
@@ -306,6 +305,16 @@ macro_rules! budgets {
             /// Returns the disruption's name as a plural noun, for messages.
             pub fn label(self) -> &'static str {
                 [$($label),+][self as usize]
+            }
+
+            /// Returns the name of its field in [`Bounds`], after which its flag is named too.
+            pub fn field(self) -> &'static str {
+                [$(stringify!($field)),+][self as usize]
+            }
+
+            /// Returns the help of its flag.
+            pub fn help(self) -> &'static str {
+                [$($help),+][self as usize]
             }
         }
 
@@ -329,23 +338,93 @@ macro_rules! budgets {
 }
 
 budgets! {
-    Moves { field: moves, label: "moves" },
-    Crashes { field: crashes, label: "crashes" },
-    PowerLosses { field: power_losses, label: "power losses" },
-    LagChecks { field: lag_checks, label: "lag checks" },
-    Checkpoints { field: checkpoints, label: "checkpoints" },
-    Fences { field: fences, label: "fences" },
-    Shutdowns { field: shutdowns, label: "shutdowns" },
-    Resets { field: resets, label: "resets" },
-    MinIsrChanges { field: min_isr_changes, label: "min ISR changes" },
-    Timeouts { field: timeouts, label: "timeouts" },
-    ClockJumps { field: clock_jumps, label: "clock jumps" },
-    ClockSetbacks { field: clock_setbacks, label: "clock setbacks" },
-    Deletions { field: deletions, label: "deletions" },
-    ControllerFailovers { field: controller_failovers, label: "controller failovers" },
-    Flushes { field: flushes, label: "flushes" },
-    Reassignments { field: reassignments, label: "reassignments" },
-    Sends { field: sends, label: "sends" },
+    Moves {
+        field: moves,
+        label: "moves",
+        help: "Budget of leadership moves",
+    },
+    Crashes {
+        field: crashes,
+        label: "crashes",
+        help: "Budget of process crashes",
+    },
+    PowerLosses {
+        field: power_losses,
+        label: "power losses",
+        help: "Budget of power losses",
+    },
+    LagChecks {
+        field: lag_checks,
+        label: "lag checks",
+        help: "Budget of lag checks that find a lagging follower, with `--clock slow`",
+    },
+    Checkpoints {
+        field: checkpoints,
+        label: "checkpoints",
+        help: "Budget of high watermark checkpoints",
+    },
+    Fences {
+        field: fences,
+        label: "fences",
+        help: "Budget of session expiries that fence a running broker",
+    },
+    Shutdowns {
+        field: shutdowns,
+        label: "shutdowns",
+        help: "Budget of controlled shutdowns",
+    },
+    Resets {
+        field: resets,
+        label: "resets",
+        help: "Budget of connection resets between running nodes",
+    },
+    MinIsrChanges {
+        field: min_isr_changes,
+        label: "min ISR changes",
+        help: "Budget of changes to `min.insync.replicas`",
+    },
+    Timeouts {
+        field: timeouts,
+        label: "timeouts",
+        help: "Budget of produce timeouts",
+    },
+    ClockJumps {
+        field: clock_jumps,
+        label: "clock jumps",
+        help: "Budget of forward clock jumps, each longer than replica.lag.time.max.ms. Needs \
+            `--clock exact`",
+    },
+    ClockSetbacks {
+        field: clock_setbacks,
+        label: "clock setbacks",
+        help: "Budget of backward clock jumps, with `--clock exact`",
+    },
+    Deletions {
+        field: deletions,
+        label: "deletions",
+        help: "Budget of deletions of committed records by a leader",
+    },
+    ControllerFailovers {
+        field: controller_failovers,
+        label: "controller failovers",
+        help: "Budget of controller failovers that leave a stale controller running",
+    },
+    Flushes {
+        field: flushes,
+        label: "flushes",
+        help: "Budget of flushes that run concurrently with writes to the log",
+    },
+    Reassignments {
+        field: reassignments,
+        label: "reassignments",
+        help: "Budget of requests that start, replace or cancel a reassignment (KIP-455)",
+    },
+    Sends {
+        field: sends,
+        label: "sends",
+        help: "Budget of batches that an idempotent producer sends, retries included; it has \
+            acks=all",
+    },
 }
 
 impl Budget {

@@ -11,10 +11,10 @@ use clap::{Arg, Args as ClapArgs, ValueEnum};
 use klog_lang::HELP;
 use klog_show::export;
 use klog_terminal::arguments::{count, size};
-use klog_trace::Elections;
+use klog_verify::{Checkpoint, Options, Question};
 
 use super::formats::{FORMATS, Format};
-use super::model_args::{ModelArgs, WHAT};
+use super::model_args::{ModelArgs, WHAT, choice};
 
 /// The headings of the help.
 const OUTPUT: &str = "Output";
@@ -90,18 +90,35 @@ pub struct Run {
 }
 
 impl Run {
-    pub fn elections(&self) -> Elections {
-        let forcing = Elections::USUAL.forcing(self.forced_elections.unwrap_or(0));
-        self.kept_starts.map_or(forcing, |starts| forcing.keeping(starts))
+    pub fn question(&self) -> Question {
+        Question {
+            wrong_disks: self.wrong_disks,
+            forced_elections: self.forced_elections,
+            kept_starts: self.kept_starts,
+            property: self.property.clone(),
+            invariants: self.invariants.clone(),
+            progress: self.progress,
+            ..self.model.question()
+        }
     }
 
-    /// The budget of wrong disks. Any budget turns the safeguards on, which other flags need too.
-    pub fn disks(&self) -> Option<u8> {
-        self.wrong_disks.or(self.bounds_elections().then_some(0))
-    }
+    pub fn how_to_search(&self) -> Options {
+        let SearchOptions { engine, audit, verbose, format, .. } = self.options;
+        let FileOptions { spill, checkpoint, resume } = self.files.clone();
+        let resumes = resume.is_some();
 
-    pub fn bounds_elections(&self) -> bool {
-        self.kept_starts.is_some() || self.forced_elections.is_some()
+        Options {
+            engine: engine.into(),
+            symmetry: (self.symmetry || self.no_symmetry).then_some(self.symmetry),
+            audits: audit,
+            // Only the short answer for people leaves out the other violations.
+            finds_every_violation: verbose || !format.is_human() || self.record.is_some(),
+            walks: self.walks,
+            seed: self.seed.unwrap_or(0),
+            spill,
+            checkpoint: checkpoint.or(resume).map(|folder| Checkpoint { folder, resumes }),
+            is_distributed: self.hosts.hosts.is_some(),
+        }
     }
 }
 
@@ -329,28 +346,22 @@ pub enum ShowProgress {
     None,
 }
 
-/// See [`klog_search::Engine`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Engine {
-    /// `levelwise`. A large search tries `walks` first, and is `symbolic` where that can serve.
-    Auto,
-    /// Keeps sets of states as decision diagrams (only for `check run`).
-    Symbolic,
-    /// The explicit engine: this project's parallel breadth-first checker.
-    #[value(alias = "explicit")]
-    Levelwise,
-    /// stateright's breadth-first checker, for comparison.
-    Stateright,
-    /// The same search as a timely dataflow. --hosts uses this engine.
-    Timely,
-    /// Random walks, which find violations at any size, and never pass (only for `check run`).
-    Walks,
-}
-
-impl Engine {
-    /// Whether levelwise runs whenever the search needs it.
-    pub fn allows_levelwise(self) -> bool {
-        matches!(self, Self::Auto | Self::Levelwise)
+choice! {
+    /// See [`klog_verify::Engine`].
+    Engine = klog_verify::Engine {
+        /// `levelwise`. A large search tries `walks` first, and is `symbolic` where that can serve.
+        Auto,
+        /// Keeps sets of states as decision diagrams (only for `check run`).
+        Symbolic,
+        /// The explicit engine: this project's parallel breadth-first checker.
+        #[value(alias = "explicit")]
+        Levelwise,
+        /// stateright's breadth-first checker, for comparison.
+        Stateright,
+        /// The same search as a timely dataflow. --hosts uses this engine.
+        Timely,
+        /// Random walks, which find violations at any size, and never pass (only for `check run`).
+        Walks,
     }
 }
 

@@ -30,7 +30,7 @@ struct Side {
 
 impl Side {
     fn resolve(typed: &str, trace: &Trace) -> Result<Self, String> {
-        let protocol = protocol_or_file(typed, Path::new(""))?;
+        let protocol = protocol_or_file(typed, Some(Path::new("")))?;
         // A trace without epoch starts lacks the steps by which klog's leaders begin.
         let protocol = protocol.with_safeguards(trace.header.rule_set().safeguards);
         let rules = protocol_spec(&protocol);

@@ -236,7 +236,7 @@ fn analyse_groups(
         judge(groups, evidence, release, |settings, protocol| {
             let limits = limits.clone();
             let question = Question { settings, protocol, failures, limits, fail_on, depth };
-            analyse(&question, &|set| reporter.watch_part(&set.to_string()))
+            analyse(&question, &|set| reporter.watch(&set.to_string(), 1))
         })
     })
 }

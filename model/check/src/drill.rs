@@ -132,7 +132,7 @@ pub fn drill(args: &Args) -> CommandResult {
     let protocols = if args.all {
         every_protocol()?
     } else {
-        let (_, protocol, _) = args.what.model().resolve()?;
+        let (_, protocol, _) = args.what.question().resolve()?;
         vec![protocol]
     };
     names::require_plain_change(&protocols[0], "the search for drills")?;

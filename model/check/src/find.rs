@@ -27,14 +27,15 @@ const STATES_BETWEEN_REPORTS: usize = 5000;
 
 pub fn find(command: &Find) -> CommandResult {
     let text = &command.predicate;
-    let (scenario, protocol, bounds) = command.model.resolve()?;
+    let model = command.model.question();
+    let (scenario, protocol, bounds) = model.resolve()?;
     let predicate =
         Predicate::parse_among(text, bounds.brokers).map_err(|error| invalid_predicate(&error))?;
 
     // `facing` turns on klog's safeguards against wrong disks, if the scenario has such disks.
     let wrong_disks = scenario.scope().wrong_disks;
     let protocol = protocol.facing(wrong_disks);
-    let scopes = command.model.scopes(bounds).into_iter();
+    let scopes = model.scopes(bounds).into_iter();
     let scopes: Vec<Scope> = scopes.map(|scope| scope.with_wrong_disks(wrong_disks)).collect();
 
     let question = Question {

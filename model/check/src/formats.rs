@@ -13,37 +13,26 @@ use std::fmt;
 use klog_search::report::{Cutoff, Outcome, Report, Row};
 use klog_search::text;
 use klog_terminal::ci::workflow_command;
+use klog_terminal::colour::colourize;
+use klog_trace::usage::print_error;
+use klog_verify::Answer;
 use klog_verify::change::Change;
 use klog_verify::verdict::{Criterion, RowStatus, Verdict};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::answer::{answer, shortfall};
 use super::counterexample::counterexample;
+use crate::args::SearchOptions;
+use crate::sentences::{sentences, shortfall};
 
-/// The results of `check run` or a suite.
-#[derive(Clone, Copy, Debug)]
-pub struct Results<'a> {
-    /// The reports; there is at least one.
-    pub runs: &'a [Report],
-    /// The random walks of a sweep, if they have found nothing.
-    pub walked: Option<&'a Report>,
-    /// The scenarios of a sweep that do not fit the user's sizes and settings.
-    pub left_out: &'a [String],
-    /// The comparison with the unchanged protocol, if there was one.
-    pub change: Option<&'a Change>,
-    pub criterion: Criterion,
-    pub verdict: Verdict,
-    /// Whether plain text lists every property and counter.
-    pub verbose: bool,
-}
-
-impl Results<'_> {
-    /// Whether this search fails the command by how far it came, rather than by what it found.
-    fn falls_short(&self, run: &Report) -> bool {
-        let of_search = self.criterion.verdict_of_search(run);
-        of_search != Verdict::Passed && of_search == self.verdict
+/// Prints the notes of an answer, and returns its exit code and its text.
+pub fn render(answer: &Answer, options: &SearchOptions) -> (u8, String) {
+    for note in &answer.notes {
+        print_error(&format!("check: {note}"));
     }
+
+    let text = options.format.write(answer, options.verbose);
+    (answer.verdict().exit(), if options.format.is_human() { colourize(text) } else { text })
 }
 
 /// A value of `--format`.
@@ -51,22 +40,23 @@ impl Results<'_> {
 pub struct Format {
     pub name: &'static str,
     pub description: &'static str,
-    write: fn(&Results<'_>) -> String,
+    /// The flag says whether to list every property and counter.
+    write: fn(&Answer, bool) -> String,
 }
 
 /// Every format; the first is the default.
 pub const FORMATS: [Format; 5] = [
     Format { name: "human", description: "Plain text", write: human },
-    Format { name: "json", description: "One JSON document", write: json },
+    Format { name: "json", description: "One JSON document", write: |answer, _| json(answer) },
     Format {
         name: "jsonl",
         description: "JSON Lines: one object per property and one per run",
-        write: json_lines,
+        write: |answer, _| json_lines(answer),
     },
     Format {
         name: "junit",
         description: "JUnit XML for CI systems: one test case per property",
-        write: junit::write,
+        write: |answer, _| junit::write(answer),
     },
     Format {
         name: "github",
@@ -84,8 +74,8 @@ impl Format {
         self.name == FORMATS[0].name
     }
 
-    pub fn write(self, results: &Results<'_>) -> String {
-        (self.write)(results)
+    pub fn write(self, answer: &Answer, verbose: bool) -> String {
+        (self.write)(answer, verbose)
     }
 }
 
@@ -95,22 +85,15 @@ impl fmt::Debug for Format {
     }
 }
 
-fn human(results: &Results<'_>) -> String {
-    if let Some(change) = results.change {
-        return change::text(change, results);
-    }
-    match results.criterion {
-        Criterion::Properties if is_of_failures(results.runs) => {
-            failures::text(results.runs, results.verbose)
+fn human(answer: &Answer, verbose: bool) -> String {
+    match &answer.change {
+        Some(change) => change::text(change, answer, verbose),
+        None if answer.criterion == Criterion::Expectations => {
+            suite::text(&answer.runs, answer.verdict())
         }
-        Criterion::Properties | Criterion::Sweep => run::text(results),
-        Criterion::Expectations => suite::text(results.runs, results.verdict),
+        None if answer.is_of_any_failures() => failures::text(answer, verbose),
+        None => run::text(answer, verbose),
     }
-}
-
-/// Whether these are the searches of `--failures`, and not only walks.
-fn is_of_failures(runs: &[Report]) -> bool {
-    runs[0].failures.is_some() && runs.iter().any(|run| run.walks.is_none())
 }
 
 /// The output of `--format json`: one document for any number of runs.
@@ -195,31 +178,32 @@ pub enum Line<'a> {
     },
 }
 
-fn json(results: &Results<'_>) -> String {
-    let &Results { runs, criterion, .. } = results;
-    let answers = runs.iter().map(|run| answer(criterion, run).join("\n")).collect();
-    let result = results.verdict;
+fn json(answer: &Answer) -> String {
+    let runs = &answer.runs;
+    let criterion = answer.criterion;
+    let answers = runs.iter().map(|run| sentences(criterion, run).join("\n")).collect();
+    let result = answer.verdict();
     let document = Document {
         schema: "klog-check/1",
         runs,
         answers,
         result,
         exit: result.exit(),
-        walked: results.walked,
-        change: results.change,
+        walked: answer.walked.as_ref(),
+        change: answer.change.as_ref(),
     };
     serde_json::to_string_pretty(&document).expect("a report is plain data") + "\n"
 }
 
-fn json_lines(results: &Results<'_>) -> String {
-    let lines = (1..).zip(results.runs).flat_map(|(number, run)| lines_of(results, number, run));
+fn json_lines(answer: &Answer) -> String {
+    let lines = (1..).zip(&answer.runs).flat_map(|(number, run)| lines_of(answer, number, run));
     let text = |line: Line<'_>| serde_json::to_string(&line).expect("a report is plain data");
     lines.map(|line| text(line) + "\n").collect()
 }
 
-fn lines_of<'a>(results: &Results<'_>, number: usize, run: &'a Report) -> Vec<Line<'a>> {
+fn lines_of<'a>(answer: &Answer, number: usize, run: &'a Report) -> Vec<Line<'a>> {
     let scenario = run.scenario.as_str();
-    let criterion = results.criterion;
+    let criterion = answer.criterion;
 
     let mut lines = Vec::new();
     let mut failed = 0;
@@ -240,7 +224,7 @@ fn lines_of<'a>(results: &Results<'_>, number: usize, run: &'a Report) -> Vec<Li
         verdict: run.verdict,
         bounded_by: run.bounded_by,
         result: criterion.verdict_of(run),
-        answer: answer(criterion, run).join("\n"),
+        answer: sentences(criterion, run).join("\n"),
         failed,
         unique: run.unique,
         symbolic: run.symbolic,
@@ -253,11 +237,11 @@ fn lines_of<'a>(results: &Results<'_>, number: usize, run: &'a Report) -> Vec<Li
 
 /// Emits an error for each property or search that fails the command, a warning for each other loss
 /// or bounded search, and a summary.
-fn github(results: &Results<'_>) -> String {
+fn github(answer: &Answer, verbose: bool) -> String {
     let mut commands = String::new();
-    for run in results.runs {
+    for run in &answer.runs {
         for row in &run.properties {
-            if results.criterion.status(run, row) == RowStatus::Failed {
+            if answer.criterion.status(run, row) == RowStatus::Failed {
                 let title = format!("{}: {}", title(run), row.id);
                 let message = format!("{}\n{}", verdict(row), counterexample(run, row));
                 commands += &workflow_command("error", &title, &message);
@@ -265,30 +249,30 @@ fn github(results: &Results<'_>) -> String {
         }
 
         if run.loss().is_some() && run.violated().next().is_none() {
-            let message = answer(results.criterion, run).join("\n");
+            let message = sentences(answer.criterion, run).join("\n");
             commands += &workflow_command("warning", &title(run), &message);
         }
 
         if Verdict::of_search(run) == Verdict::Error {
             commands += &workflow_command("error", &title(run), &text::report(run));
-        } else if results.falls_short(run) {
+        } else if answer.falls_short(run) {
             commands += &workflow_command("error", &title(run), &shortfall(run));
         } else if !run.as_far_as_asked() {
             commands += &workflow_command("warning", &title(run), &text::brief(run));
         }
     }
-    if let Some(change) = results.change {
-        let summary = change::summary(change, results).join("\n");
+    if let Some(change) = &answer.change {
+        let summary = change::summary(change, answer, verbose).join("\n");
         commands += &workflow_command("notice", "your change", &summary);
     }
 
-    let summary = match (results.runs, results.verdict) {
+    let summary = match (&answer.runs[..], answer.verdict()) {
         ([run], _) if !run.unreached.is_empty() => shortfall(run),
         ([run], _) => text::brief(run),
         (runs, Verdict::Passed) => format!("{} runs, all as expected", runs.len()),
         (runs, _) => format!("{} runs, not all as expected and complete", runs.len()),
     };
-    let title = format!("check (exit {})", results.verdict.exit());
+    let title = format!("check (exit {})", answer.verdict().exit());
     commands + &workflow_command("notice", &title, &summary)
 }
 
@@ -344,17 +328,8 @@ mod tests {
     fn a_github_command_is_escaped_into_one_line() {
         let mut run = loss();
         run.scenario = "100 %, a:b\r\n::error::".to_owned();
-        let runs = [run];
-        let results = Results {
-            walked: None,
-            left_out: &[],
-            change: None,
-            runs: &runs,
-            criterion: Criterion::Properties,
-            verdict: Verdict::Violated,
-            verbose: false,
-        };
-        let text = Format::by_name("github").expect("a format").write(&results);
+        let answer = Answer::of(Criterion::Properties, vec![run]);
+        let text = Format::by_name("github").expect("a format").write(&answer, false);
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines.len(), 2, "{text}");
         let title = "::error title=100 %25%2C a%3Ab%0D%0A%3A%3Aerror%3A%3A under kafka-0.10%3A \

@@ -23,19 +23,20 @@ use klog_terminal::colour::colourize;
 use klog_terminal::exit::{self, CommandResult};
 use klog_terminal::screen::{next_command, paragraphs, table_width, wrap};
 use klog_trace::Trace;
-use klog_trace::bounds::Bounds;
+use klog_trace::bounds::{Bounds, Budget};
 use klog_trace::usage::print_error;
-use klog_verify::account;
 use klog_verify::annotation::{Finding, annotate};
 use klog_verify::names::{protocol_spec, trace_protocol_spec};
 use klog_verify::paths::link::StepCode;
 use klog_verify::paths::model::navigator_for;
 use klog_verify::paths::navigator::describe_recoverability;
+use klog_verify::sweep::DEFAULT_SCENARIO;
 use klog_verify::traces::{AnyTrace, expand};
+use klog_verify::{Question, account};
 
 use super::args::{Explain, Explore, Export, Show, ShowAs};
 use super::invocation::Invocation;
-use super::model_args::{DEFAULT_PROTOCOL, DEFAULT_SCENARIO, ModelArgs};
+use super::model_args::DEFAULT_PROTOCOL;
 use super::reading::{read_any, read_trace};
 
 pub fn show(command: &Show) -> CommandResult {
@@ -157,7 +158,8 @@ pub fn steps(narration: &Narration, verbose: bool) -> String {
 
 /// Serves the Explorer until the process is killed; Ctrl-C needs no handler.
 pub fn explore(command: &Explore) -> CommandResult {
-    let (scenario, protocol, bounds) = command.model.resolve()?;
+    let question = command.model.question();
+    let (scenario, protocol, bounds) = question.resolve()?;
     let rules = protocol_spec(&protocol);
     let is_default = scenario.name == DEFAULT_SCENARIO && rules == DEFAULT_PROTOCOL;
     if command.trace.is_some() && !(is_default && bounds == scenario.bounds) {
@@ -165,7 +167,7 @@ pub fn explore(command: &Explore) -> CommandResult {
     }
 
     let Scope { wrong_disks, elections, .. } = scenario.scope();
-    let scope = Scope { wrong_disks, elections, ..scope_to_explore(&command.model, bounds) };
+    let scope = Scope { wrong_disks, elections, ..scope_to_explore(&question, bounds) };
     let server = Server::bind(command.address)?;
     let models = Models::new(scenario.name, scope);
     // Choose the address to print: a story, an imported trace, the home page or the scenario.
@@ -194,14 +196,15 @@ pub fn explore(command: &Explore) -> CommandResult {
 }
 
 /// Selects one search, because the Explorer steps through one system.
-fn scope_to_explore(model: &ModelArgs, bounds: Bounds) -> Scope {
-    let mut scopes = model.scopes(bounds);
-    if model.sends > Some(0) && scopes.iter().any(|scope| scope.bounds.sends > 0) {
-        scopes.retain(|scope| scope.bounds.sends > 0);
+fn scope_to_explore(question: &Question, bounds: Bounds) -> Scope {
+    let mut scopes = question.scopes(bounds);
+    for kind in [Budget::Sends, Budget::Deletions] {
+        let has_it = |scope: &Scope| scope.bounds.budget(kind) > 0;
+        if question.bounds.budget(kind) > Some(0) && scopes.iter().any(has_it) {
+            scopes.retain(has_it);
+        }
     }
-    if model.deletions > Some(0) && scopes.iter().any(|scope| scope.bounds.deletions > 0) {
-        scopes.retain(|scope| scope.bounds.deletions > 0);
-    }
+
     if scopes.len() > 1 {
         print_error(&format!(
             "check: note: this explores {}. --clock, --sends and --deletions select the other \

@@ -4,6 +4,7 @@
 
 // Input.
 pub mod args;
+mod budget_args;
 mod command;
 pub mod model_args;
 mod reading;
@@ -19,19 +20,16 @@ mod list;
 mod overview;
 mod prove;
 mod run;
-mod selection;
 mod site;
 pub mod suite;
-mod together;
 
 // Output.
-mod answer;
 mod counterexample;
 pub mod formats;
 pub mod invocation;
 mod progress;
 pub mod saving;
-mod walks;
+mod sentences;
 
 use std::env;
 use std::ffi::OsString;

@@ -24,9 +24,9 @@ use klog_verify::epochs::{self, PROPERTY, SCENARIO, TRACE_WITH_EPOCHS, TRACE_WIT
 use klog_verify::vacuity::{self, vacuity, with_failures};
 use klog_verify::verdict::{Criterion, RowStatus, Verdict};
 
-use super::answer::answer;
 use super::formats::{suite, title, verdict};
 use super::invocation::Invocation;
+use crate::sentences::sentences;
 
 /// Answers the question, and names the command that runs the suite.
 pub fn alone(limits: &Limits) -> (u8, String) {
@@ -83,7 +83,7 @@ fn otherwise(rule: &str, run: &Report) -> (Verdict, String) {
     let of_search = Criterion::Expectations.verdict_of_search(run);
     let has_result = run.complete() || run.violated().next().is_some();
     let verdict = if has_result { of_search.min(Verdict::Unexpected) } else { of_search };
-    (verdict, wrap("", rule) + &wrap("", &answer(Criterion::Expectations, run).join(" ")))
+    (verdict, wrap("", rule) + &wrap("", &sentences(Criterion::Expectations, run).join(" ")))
 }
 
 fn without_epochs(limits: &Limits) -> (Verdict, String) {

@@ -9,8 +9,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use klog_search::Observer;
+use klog_search::report::Report;
 use klog_terminal::screen::status_width;
 use klog_trace::usage::print_error;
+use klog_verify::Listener;
 use levelwise::Progress;
 use serde::Serialize;
 
@@ -65,12 +67,57 @@ struct Status<'a> {
 }
 
 /// One search among several. It counts as ended when it is dropped.
-pub struct Task {
+struct Task {
     reporter: Arc<ProgressReporter>,
-    scenario: String,
     size: u64,
     /// The part of `size` that the bar shows already.
-    shown: Arc<AtomicU64>,
+    shown: AtomicU64,
+}
+
+/// Shows how far the searches of one question have come.
+pub struct StatusLine {
+    mode: ShowProgress,
+    reporter: OnceLock<Arc<ProgressReporter>>,
+}
+
+impl StatusLine {
+    pub fn new(mode: ShowProgress) -> Self {
+        Self { mode, reporter: OnceLock::new() }
+    }
+
+    /// Erases the line, so that other output can be printed.
+    pub fn clear(&self) {
+        if let Some(reporter) = self.reporter.get() {
+            reporter.clear_line();
+        }
+    }
+}
+
+impl Listener for StatusLine {
+    fn planned(&self, sizes: &[u64]) {
+        self.reporter.get_or_init(|| ProgressReporter::of_searches(self.mode, sizes));
+    }
+
+    fn begins(&self, name: &str, size: u64) -> Observer {
+        self.reporter.get().map_or_default(|reporter| reporter.watch(name, size))
+    }
+
+    fn walks(&self) -> Observer {
+        Counter::of_walks(self.mode)
+    }
+
+    fn ended(&self, run: &Report) {
+        if let Some(reporter) = self.reporter.get().filter(|_| run.violated().next().is_some()) {
+            reporter.note("violated; looking for a loss");
+        }
+    }
+
+    fn warns(&self, advice: &str) {
+        // A program that has chosen a form of progress expects nothing else on standard error.
+        if self.mode == ShowProgress::Auto {
+            print_error(&format!("check: note: {advice}"));
+        }
+    }
 }
 
 /// Reports the progress of work other than a search, as a count of finished parts.
@@ -85,7 +132,7 @@ impl Counter {
     }
 
     /// Returns the progress callback of random walks.
-    pub fn of_walks(mode: ShowProgress) -> Observer {
+    fn of_walks(mode: ShowProgress) -> Observer {
         let counter = Self { parts: "walks", reporter: ProgressReporter::new(mode) };
         Observer::by(move |now| match mode {
             ShowProgress::None => {}
@@ -161,9 +208,9 @@ impl ProgressReporter {
         })
     }
 
-    /// Returns the progress callback for one part, which is done when the callback is dropped.
-    pub fn watch_part(self: &Arc<Self>, name: &str) -> Observer {
-        let task = self.start(name, 1);
+    /// Returns the progress callback for a search of this size. It is done when that is dropped.
+    pub fn watch(self: &Arc<Self>, name: &str, size: u64) -> Observer {
+        let task = Task { reporter: Arc::clone(self), size, shown: AtomicU64::new(0) };
         self.observer(name, move |states| task.advance(states))
     }
 
@@ -188,15 +235,6 @@ impl ProgressReporter {
             started,
             state: Mutex::new(ReporterState { next, ..ReporterState::default() }),
         })
-    }
-
-    /// Returns the progress callback for a command that runs only one search.
-    pub fn watch(self: &Arc<Self>, scenario: &str) -> Observer {
-        self.observer(scenario, |_| 0)
-    }
-
-    pub fn start(self: &Arc<Self>, scenario: &str, size: u64) -> Task {
-        Task { reporter: Arc::clone(self), scenario: scenario.into(), size, shown: Arc::default() }
     }
 
     /// Erases the status line, so that other output can be printed.
@@ -283,22 +321,12 @@ impl ProgressReporter {
 }
 
 impl Task {
-    pub fn watch(&self) -> Observer {
-        let size = self.size;
-        let shown = Arc::clone(&self.shown);
-        self.reporter.observer(&self.scenario, move |states| advance(size, &shown, states))
-    }
-
+    /// Returns how far the bar moves, now that the search has reached this many states.
     fn advance(&self, states: u64) -> u64 {
-        advance(self.size, &self.shown, states)
+        // Do not show the search as complete until it has finished.
+        let states = states.min(self.size.saturating_sub(1));
+        states.saturating_sub(self.shown.fetch_max(states, Relaxed))
     }
-}
-
-/// Returns how far the bar moves, now that a search of this size has reached `states`.
-fn advance(size: u64, shown: &AtomicU64, states: u64) -> u64 {
-    // Do not show the search as complete until it has finished.
-    let states = states.min(size.saturating_sub(1));
-    states.saturating_sub(shown.fetch_max(states, Relaxed))
 }
 
 impl Drop for Task {
@@ -404,7 +432,7 @@ mod tests {
     #[test]
     fn the_bar_advances_by_the_size_of_each_search() {
         let reporter = ProgressReporter::of_searches(ShowProgress::None, &[30, 70]);
-        drop(reporter.start("small", 30));
+        drop(reporter.watch("small", 30));
         assert_eq!((reporter.done.load(Relaxed), reporter.total), (30, 100));
     }
 
@@ -413,7 +441,7 @@ mod tests {
         let reporter = ProgressReporter::of_parts(ShowProgress::Plain, 3, "sets", Instant::now());
         let ended = || reporter.state.lock().unwrap().ended;
 
-        let watch = reporter.watch_part("first");
+        let watch = reporter.watch("first", 1);
         assert_eq!(ended(), 0);
         drop(watch);
         assert_eq!((ended(), reporter.searches), (1, 3));

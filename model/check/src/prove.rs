@@ -10,24 +10,24 @@ use klog_model::Protocol;
 use klog_proof::obligation::Obligation;
 use klog_proof::solver::{Answer, Solver};
 use klog_proof::spec::Spec;
-use klog_search::report::{Report, Row, run};
+use klog_search::report::{Report, Row};
 use klog_search::text::counted;
-use klog_search::{Checks, Files, Limits};
 use klog_terminal::arguments::quoted;
 use klog_terminal::exit::{self, CommandResult, UsageError};
 use klog_terminal::parallel::threads;
 use klog_terminal::screen::wrap;
-use klog_verify::prove::{Change, KLOG, PLAIN, Prover, changes, is_shipped, loss, spec, spec_of};
-use klog_verify::sweep::{Sweep, decisive};
+use klog_verify::names;
+use klog_verify::prove::{
+    Change, KLOG, PLAIN, Prover, changes, is_shipped, loss, search, spec, spec_of,
+};
+use klog_verify::sweep::decisive;
 use klog_verify::vacuity::vacuity;
 use klog_verify::verdict::Verdict;
-use klog_verify::{abort, names};
 
 use super::args::ShowProgress;
 use super::counterexample::{self, counterexample};
 use super::model_args::ProtocolArgs;
-use super::progress::Counter;
-use super::run::run_sweep;
+use super::progress::{Counter, StatusLine};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -101,7 +101,7 @@ pub struct Args {
 }
 
 pub fn prove(args: &Args) -> CommandResult {
-    let (_, protocol, _) = args.what.model().resolve()?;
+    let (_, protocol, _) = args.what.question().resolve()?;
     names::require_plain_change(&protocol, "the proof")?;
     let changes = changes(&protocol);
     let spec = if is_shipped(&protocol) { KLOG.clone() } else { spec_of(&changes)? };
@@ -182,7 +182,12 @@ fn verdict(spec: &Spec, protocol: &Protocol, changes: &[Change], prover: &Prover
     let is_proved = obstacles.is_empty();
     // A proof that fails does not show that a record can be lost, whereas a search can. After a
     // proof, the search still shows whether any write succeeds.
-    let runs = if changes.is_empty() { Vec::new() } else { search(protocol, prover.threads)? };
+    let runs = if changes.is_empty() {
+        Vec::new()
+    } else {
+        search(protocol, prover.threads, &StatusLine::new(ShowProgress::Auto))
+            .map_err(|error| error.to_string())?
+    };
 
     let losses = runs.iter().filter_map(|run| Some((run, loss(run)?)));
     let shortest_loss = losses.min_by_key(|(_, row)| row.path.as_ref().map(Vec::len));
@@ -290,16 +295,6 @@ fn failed(obligation: &Obligation<'_>, answer: Answer) -> String {
         (_, Some(_)) => format!("{place} breaks {claim}"),
         (_, None) => format!("{claim} does not follow"),
     }
-}
-
-fn search(protocol: &Protocol, threads: usize) -> Result<Vec<Report>, UsageError> {
-    let sweep =
-        Sweep { protocol: protocol.clone(), only: None, checks: Checks::Safety, symmetry: true };
-    let limits = Limits { states: Some(4_000_000), threads, ..Limits::default() };
-    let stages = sweep.scenarios().into_iter().map(Into::into).collect();
-    run_sweep(&sweep, stages, ShowProgress::Auto, &limits, &|job, limits| {
-        abort::cut_short(job, limits, &|limits| run(job, limits, &Files::default()))
-    })
 }
 
 /// States the theorems, what they assume and what they leave open.

@@ -13,9 +13,8 @@ use klog_terminal::exit::UsageError;
 use klog_trace::property::Kind;
 use klog_trace::trace::{check_header, fnv1a};
 use klog_trace::usage::print_error;
+use klog_verify::sweep::DEFAULT_SCENARIO;
 use klog_verify::{invariants, names};
-
-use super::model_args::DEFAULT_SCENARIO;
 
 /// Creates the output folder up front, so that an error shows before a long search.
 pub fn prepare(folder: &Path) -> Result<(), UsageError> {

@@ -2,196 +2,129 @@
 //!
 //! docs/suite.schema.json is generated from [`SuiteFile`], doc comments included.
 //!
-//! A row of a suite file becomes one job, or several if it asks for any N failures.
+//! A row of a suite file is a question, as `check run` would ask it.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use clap::Parser;
-use klog_model::PLAIN;
-use klog_search::failure::Failure;
-use klog_search::job::Method;
-use klog_search::report::{Job, Outcome, Report, run, run_twice};
-use klog_search::system::scope::Scope;
-use klog_search::{Files, Limits, memory, text};
+use klog_search::report::{Outcome, Report};
+use klog_search::{Limits, Observer, text};
 use klog_settings::command_line::problem;
 use klog_terminal::colour::colourize;
 use klog_terminal::exit::{CommandResult, UsageError};
-use klog_terminal::parallel::{parallel_map, threads};
+use klog_terminal::parallel::parallel_map;
 use klog_trace::property::Kind;
+use klog_trace::property::Property::DataLoss;
 use klog_trace::usage::{print_error, spelled};
 use klog_verify::foreign::FileKind;
-use klog_verify::in_force::{self, Replaced};
-use klog_verify::invariants::{self, Invariants};
 use klog_verify::names::CUSTOM;
 use klog_verify::protocol_file::{parse_json, read_json};
-use klog_verify::verdict::{Criterion, Verdict};
-use klog_verify::{abort, suite, sweep, vacuity};
+use klog_verify::sweep::{DEFAULT_SCENARIO, hits};
+use klog_verify::verdict::Criterion;
+use klog_verify::{Answer, Engine, Error, Listener, Options, Plan, Question, suite};
 use schemars::JsonSchema;
 use serde::de::IntoDeserializer as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
-use super::args::{self, SearchOptions, ShowProgress};
-use super::model_args::{DEFAULT_PROTOCOL, ModelArgs, flag_named};
-use super::overview;
-use super::progress::{ProgressReporter, can_redraw};
-use super::run::{evaluate, limits, validate_invariants};
-use super::selection::Selection;
+use crate::args::{CustomSuite, SearchOptions, ShowProgress};
+use crate::formats::render;
+use crate::model_args::{DEFAULT_PROTOCOL, ModelArgs, flag_named};
+use crate::overview;
+use crate::progress::{StatusLine, can_redraw};
+use crate::run::limits;
 
 const SCHEMA: &str = "docs/suite.schema.json";
 
 /// Runs the standard suite. The human format answers the main question first.
-pub fn standard(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, String) {
-    let limits = limits(options, interrupted);
-    let mut options = options.clone();
-    let mut of_question = Verdict::Passed;
-    if options.format.is_human() {
-        of_question = overview::question(&limits);
-        if options.show_progress == ShowProgress::Auto && !can_redraw() {
-            options.show_progress = ShowProgress::None;
-        }
+pub fn standard(flags: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, String) {
+    let limits = limits(flags, interrupted);
+    let search = |mode| suite::run::standard(&options(flags), &limits, &StatusLine::new(mode));
+    if !flags.format.is_human() {
+        return render(&search(flags.show_progress), flags);
     }
 
-    let jobs: Vec<_> = suite::standard().into_iter().map(|job| as_asked(job, &options)).collect();
-    let sizes: Vec<u64> = jobs.iter().map(size).collect();
-    let mut reports =
-        run_all(&|index| (jobs[index].clone(), Invariants::default()), &sizes, &options, &limits);
-    // A scenario does not pass if one of the failures that it allows never happened.
-    reports.iter_mut().for_each(vacuity::require_all);
-
-    if !options.format.is_human() {
-        return evaluate(&reports, Criterion::Expectations, &options);
-    }
-    let verdict = Criterion::Expectations.verdict(&reports).min(of_question);
-    (verdict.exit(), colourize(overview::rest(&reports, verdict, options.verbose)))
+    let of_question = overview::question(&limits);
+    let answer = search(match flags.show_progress {
+        ShowProgress::Auto if !can_redraw() => ShowProgress::None,
+        mode => mode,
+    });
+    let verdict = answer.verdict().min(of_question);
+    (verdict.exit(), colourize(overview::rest(&answer.runs, verdict, flags.verbose)))
 }
 
-/// An audit and a named engine need single states.
-fn as_asked(job: Job, options: &SearchOptions) -> Job {
-    let is_free = options.engine == args::Engine::Auto && !options.audit;
-    if is_free { job } else { job.method(Method::Explicit) }
+pub fn deep(flags: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, String) {
+    let status = EachResult(StatusLine::new(flags.show_progress));
+    let answer = suite::run::deep(&options(flags), &limits(flags, interrupted), &status);
+    render(&answer, flags)
 }
 
-/// Estimates the state count of a search in the standard suite. A search for a fault is smaller,
-/// because it stops at the first counterexample. So is one up to symmetry.
-fn size(job: &Job) -> u64 {
-    if job.failures.is_some() {
-        return sweep::Stage::from(job.scope()).size;
-    }
-    let whole = sweep::size(&job.scenario, &job.protocol.name);
-    if job.only.is_some() && job.protocol.name == PLAIN || job.symmetry { whole / 4 } else { whole }
-}
+/// Prints each result as it arrives, for a suite that takes long.
+struct EachResult(StatusLine);
 
-/// Runs the deep suite sequentially: a search may need all memory.
-pub fn deep(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, String) {
-    let limits = limits(options, interrupted);
-    let run = if options.audit { run_twice } else { run };
-
-    // The searches of any N failures come first, and replace the scenarios that they cover. Each
-    // job is paired with the suite's limit on its depth, in levels, if it has one.
-    let is_redundant = |job: &Job| {
-        suite::DEEP_FAILURES.into_iter().any(|cluster| Scope::usual_covers(cluster, &job.bounds))
-    };
-    let named = suite::deep().into_iter().map(|row| (row.job(), row.levels));
-    let any = suite::DEEP_FAILURES.into_iter().flat_map(suite::any_failures).map(|job| (job, None));
-    let rows: Vec<_> = any.chain(named.filter(|(job, _)| !is_redundant(job))).collect();
-
-    let reporter = ProgressReporter::of_searches(options.show_progress, &vec![1; rows.len()]);
-    let mut reports = Vec::new();
-    for (job, levels) in rows {
-        let job = as_asked(job.method(Method::Automatic), options);
-        let depth = [limits.depth, levels].into_iter().flatten().min();
-        let task = reporter.start(&job.scenario, 1);
-        let limits = Limits { depth, watch: task.watch(), ..limits.clone() };
-        let report = run(&job, &limits, &Files::default()).expect("only files can fail");
-        let mut report = vacuity::review(&job, report, &limits);
-        vacuity::require_all(&mut report);
-        report.levels = levels;
-
-        reporter.clear_line();
-        // The suite takes long, so report each result as it arrives.
-        print_error(&format!("check: {}", text::brief(&report)));
-        reports.push(report);
-    }
-    evaluate(&reports, Criterion::Expectations, options)
-}
-
-/// Runs the suite in a file, for `check suite`.
-pub fn custom(command: &args::CustomSuite, interrupted: &Arc<AtomicBool>) -> CommandResult {
-    let rows = read(&command.file)?;
-    let questions = rows.iter().map(question);
-    let questions = questions.collect::<Result<Vec<_>, _>>()?;
-
-    let options = &command.options;
-    let mut jobs = Vec::new();
-    for Question { jobs: of_row, invariants, .. } in &questions {
-        validate_invariants(invariants, options, false)?;
-        jobs.extend(of_row.iter().map(|job| (job.clone(), invariants.clone())));
+impl Listener for EachResult {
+    fn planned(&self, sizes: &[u64]) {
+        self.0.planned(sizes);
     }
 
-    let sizes = vec![1; jobs.len()];
-    let mut reports =
-        run_all(&|index| jobs[index].clone(), &sizes, options, &limits(options, interrupted));
-
-    // A row may have several jobs. Their reports are adjacent, and in the order of the rows.
-    let mut unassigned = &mut reports[..];
-    for ((number, row), question) in (1..).zip(&rows).zip(&questions) {
-        let of_row =
-            unassigned.split_off_mut(..question.jobs.len()).expect("each job has a report");
-        for report in &mut *of_row {
-            if let Some(sentence) = abort::take(report) {
-                let file = command.file.display();
-                print_error(&format!("check: {file}: row {number}: {sentence}"));
-            }
-        }
-        vacuity::require(&question.requested, of_row);
-        in_force::require_searched(&question.jobs[0].protocol, &question.changes, of_row);
-        for report in of_row {
-            row.set_expectations(report);
-        }
+    fn begins(&self, name: &str, size: u64) -> Observer {
+        self.0.begins(name, size)
     }
-    Ok(evaluate(&reports, Criterion::Expectations, options))
+
+    fn ended(&self, run: &Report) {
+        self.0.clear();
+        print_error(&format!("check: {}", text::brief(run)));
+    }
 }
 
-/// Runs one single-threaded search per entry of `sizes`, in parallel. The largest searches are
-/// started first, so that no long search runs alone at the end.
-fn run_all(
-    job: &(dyn Fn(usize) -> (Job, Invariants) + Sync),
-    sizes: &[u64],
-    options: &SearchOptions,
-    limits: &Limits,
-) -> Vec<Report> {
-    let mut order: Vec<usize> = (0..sizes.len()).collect();
-    order.sort_by_key(|index| Reverse(sizes[*index]));
-    let run = if options.audit { run_twice } else { run };
-    let reporter = ProgressReporter::of_searches(options.show_progress, sizes);
-    let files = Files::default();
-    let built_in = |job: &Job, limits: &Limits| {
-        abort::cut_short(job, limits, &|limits| run(job, limits, &files))
-    };
-    let asked =
-        invariants::SearchOptions { files: &files, audits: options.audit, ends_early: false };
-
-    // The searches that run side by side share the address space.
-    let share = memory::allowance().map(|all| all / limits.threads as u64);
-    let memory = limits.memory.into_iter().chain(share).min();
-
-    let run_one = |(job, invariants): &(Job, Invariants), size| {
-        let task = reporter.start(&job.scenario, size);
-        let limits = Limits { threads: 1, memory, watch: task.watch(), ..limits.clone() };
-        let report = invariants.search(job, &limits, asked, &built_in);
-        vacuity::review(job, report.expect("only files can fail"), &limits)
-    };
-    parallel_map(threads(options.threads), "suite", &order, |index| {
-        Some(run_one(&job(index), sizes[index]))
-    })
+fn options(flags: &SearchOptions) -> Options {
+    Options {
+        engine: flags.engine.into(),
+        audits: flags.audit,
+        finds_every_violation: true,
+        ..Options::default()
+    }
 }
 
-fn read(file: &Path) -> Result<Vec<SuiteRow>, UsageError> {
+/// Runs the rows of a file side by side, for `check suite`.
+pub fn custom(command: &CustomSuite, interrupted: &Arc<AtomicBool>) -> CommandResult {
+    let flags = &command.options;
+    let rows = read(&command.file, flags)?;
+    let limits = limits(flags, interrupted);
+    let of_one = suite::run::share(&limits, rows.len().min(limits.threads));
+
+    let status = StatusLine::new(flags.show_progress);
+    status.planned(&vec![1; rows.len()]);
+    let order: Vec<usize> = (0..rows.len()).collect();
+    let answers = parallel_map(limits.threads, "suite", &order, |index| {
+        let watch = status.begins(&format!("row {}", index + 1), 1);
+        Some(rows[index].answer(&of_one, &OneObserver(watch)))
+    });
+    drop(status);
+
+    let mut all = Answer::of(Criterion::Expectations, Vec::new());
+    for (number, answer) in (1..).zip(answers) {
+        let at_row = |text| format!("{}: row {number}: {text}", command.file.display());
+        let answer = answer.map_err(at_row)?;
+        all.notes.extend(answer.notes.into_iter().map(at_row));
+        all.runs.extend(answer.runs);
+    }
+    Ok(render(&all, flags))
+}
+
+/// Shows all searches of a row as one.
+struct OneObserver(Observer);
+
+impl Listener for OneObserver {
+    fn begins(&self, _: &str, _: u64) -> Observer {
+        self.0.clone()
+    }
+}
+
+fn read(file: &Path, flags: &SearchOptions) -> Result<Vec<Expected>, UsageError> {
     let name = file.display();
     if !file.exists()
         && let Some(built_in) = spelled(&name.to_string(), ["ci", "deep"])
@@ -200,78 +133,84 @@ fn read(file: &Path) -> Result<Vec<SuiteRow>, UsageError> {
     }
 
     let text = read_json(file, "suite", SCHEMA)?;
-    let mut rows = SuiteFile::parse(&text).map_err(|error| format!("{name}: {error}"))?.rows;
+    let rows = SuiteFile::parse(&text).map_err(|error| format!("{name}: {error}"))?.rows;
     let lines = row_lines(&text).into_iter().chain(std::iter::repeat(1));
     let folder = file.parent().unwrap_or(Path::new(""));
-    for (row, line) in rows.iter_mut().zip(lines) {
-        let at_line = |error| format!("{name}: line {line}: {error}");
-        folder.clone_into(&mut row.folder);
-        question(row).map_err(at_line)?;
-    }
-    Ok(rows)
+    let expected = rows.into_iter().zip(lines).map(|(row, line)| {
+        Expected::of(row, folder, flags).map_err(|error| format!("{name}: line {line}: {error}"))
+    });
+    expected.collect()
 }
 
-/// The searches of a row, the failures that must happen in them, and the rules that they must ask.
-struct Question {
-    jobs: Vec<Job>,
-    invariants: Invariants,
-    requested: Vec<Failure>,
-    changes: Vec<Replaced>,
+/// A row with its question.
+struct Expected {
+    row: SuiteRow,
+    question: Question,
+    options: Options,
 }
 
-/// Parses the row like the flags of `check run`.
-fn question(row: &SuiteRow) -> Result<Question, UsageError> {
-    #[derive(Parser)]
-    #[command(name = "check run")]
-    struct Flags {
-        #[command(flatten)]
-        model: ModelArgs,
-    }
-    row.refuse_release_in_bounds()?;
+impl Expected {
+    fn of(row: SuiteRow, folder: &Path, flags: &SearchOptions) -> Result<Self, UsageError> {
+        let question = row.question(folder)?;
+        let mut options = options(flags);
+        let plan = Plan::new(&question, &options)?;
+        row.validate(plan.only().map(|(_, kind)| kind))?;
 
-    // Turn the row into a command line, and let clap parse it.
-    let words: Vec<_> = ["run".to_owned()].into_iter().chain(row.flags()).map(Into::into).collect();
-    let describe = |error| format!("{}; see `check run --help`", problem(&words, &error));
-    let mut flags = Flags::try_parse_from(&words).map_err(describe)?;
-    flags.model.folder.clone_from(&row.folder);
-    // Further failures could shorten the path whose length the row expects.
-    if row.steps.is_some() && !row.bounds.is_empty() {
-        flags.model.scenario.get_or_insert_with(|| CUSTOM.to_owned());
-    }
+        if plan.jobs.len() > 1 && row.expects_path() {
+            let remedy = "select one with `clock`, and 0 for `sends` and `deletions`";
+            return Err(format!(
+                "`failures` makes several searches, and a path is in one; {remedy}"
+            ));
+        }
+        if row.expect == Expect::LosesNothing && plan.jobs[0].wrong_disks > Some(0) {
+            let reason = "a search with a wrong disk does not look for every loss";
+            return Err(format!("{reason}; expect `holds`"));
+        }
 
-    let (scenario, protocol, bounds) = flags.model.resolve()?;
-    let property = row.property.as_deref();
-    let Selection { only: goal, invariants } =
-        Selection::of(&flags.model, property, &row.invariants, bounds.brokers)?;
-    row.validate(goal.map(|(_, kind)| kind))?;
-
-    // Use symmetry reduction for custom rules, as `check run` does. Many of them have an infinite
-    // state space without it.
-    let is_about_progress = goal.is_some_and(|(_, kind)| kind == Kind::Progress);
-    let is_sound = protocol.asymmetric_rule().is_none() && !is_about_progress;
-    let symmetry = is_sound && (!protocol.own.is_empty() || flags.model.failures.is_some());
-
-    // Any N failures take several searches, each with its own scope.
-    let scopes = flags.model.scopes(bounds);
-    if scopes.len() > 1 && matches!(row.expect, Expect::Violated | Expect::Witnessed) {
-        let remedy = "select one with `clock`, and 0 for `sends` and `deletions`";
-        return Err(format!("`failures` makes several searches, and a path is in one; {remedy}"));
+        // A row with bounds gets shortest paths and every state. Many rules of a user's have an
+        // infinite state space without symmetry reduction, and any N failures are too many.
+        if !plan.is_sweep() {
+            let needs_symmetry = !plan.protocol.own.is_empty() || question.failures.is_some();
+            options.symmetry = (!needs_symmetry).then_some(false);
+            if options.engine == Engine::Auto {
+                options.engine = Engine::Levelwise;
+            }
+        }
+        Ok(Self { row, question, options })
     }
 
-    let job = |scope: Scope| {
-        let mut scope = scope.with_wrong_disks(scenario.scope().wrong_disks);
-        invariants.unmerge(&protocol, &mut scope);
-        let job = Job::new(scenario.name, protocol.clone(), scope);
-        job.only(goal.map(|(id, _)| id)).symmetry(symmetry)
-    };
-    let jobs: Vec<Job> = scopes.into_iter().map(job).collect();
-    if row.expect == Expect::LosesNothing && jobs[0].wrong_disks > Some(0) {
-        return Err(
-            "a search with a wrong disk does not look for every loss; expect `holds`".into()
-        );
+    /// Returns the row's searches, with what is expected of each property.
+    fn answer(&self, limits: &Limits, listener: &dyn Listener) -> Result<Answer, UsageError> {
+        let plan = Plan::new(&self.question, &self.options)?;
+        let mut answer = match plan.run(limits, listener) {
+            Ok(answer) => answer,
+            // The other rows still get their results, and this one is bounded.
+            Err(Error::Aborted { reason, runs }) => {
+                Answer { notes: vec![reason], ..Answer::of(Criterion::Expectations, runs) }
+            }
+            Err(error) => return Err(error.to_string()),
+        };
+
+        if !plan.is_sweep() {
+            answer.runs.iter_mut().for_each(|run| self.row.set_expectations(run));
+            return Ok(answer);
+        }
+
+        // A sweep is judged by the one search that has the path, if there is one.
+        let only = plan.only().map(|(id, _)| id);
+        let with_goal = answer.runs.iter().find(|run| only.is_some_and(|id| hits(run, id)));
+        if let Some(run) = with_goal.or(answer.counterexample().map(|found| found.run)) {
+            answer.runs = vec![run.clone()];
+        }
+
+        // The sweep has already marked each loss that the unchanged rules do not have.
+        for row in answer.runs.iter_mut().flat_map(|run| &mut run.properties) {
+            if row.kind != Kind::Witness || Some(row.id) == only {
+                row.expected = Some(self.row.expect.into());
+            }
+        }
+        Ok(answer)
     }
-    let requested = flags.model.requested(&jobs[0].scope());
-    Ok(Question { jobs, invariants, requested, changes: flags.model.changes(&protocol) })
 }
 
 /// The input of `check suite FILE`: runs and their expected results. An expected violation passes;
@@ -292,8 +231,8 @@ pub struct SuiteFile {
 #[schemars(rename = "Wanted")]
 pub struct SuiteRow {
     /// The scenario (`check list scenarios`). If omitted, `bounds` start from no failures. But if
-    /// the rules are changed and the row has no failure and no `steps`, they start from
-    /// `one-crash`.
+    /// the rules are changed and the row has no failure and no `steps`, it gets the searches and
+    /// walks of `check run`. A loss then fails the row if the unchanged rules do not have it.
     #[serde(default)]
     pub scenario: Option<String>,
     /// The protocol (`check list protocols`), optionally with faults (`check list faults`):
@@ -324,9 +263,6 @@ pub struct SuiteRow {
     /// length passes. Only with `violated` and `witnessed`.
     #[serde(default)]
     pub steps: Option<usize>,
-    /// The folder of the suite.
-    #[serde(skip)]
-    folder: PathBuf,
 }
 
 fn default_protocol() -> String {
@@ -438,6 +374,39 @@ fn row_lines(text: &str) -> Vec<usize> {
 }
 
 impl SuiteRow {
+    /// Parses the row like the flags of `check run`.
+    fn question(&self, folder: &Path) -> Result<Question, UsageError> {
+        #[derive(Parser)]
+        #[command(name = "check run")]
+        struct Flags {
+            #[command(flatten)]
+            model: ModelArgs,
+        }
+
+        self.refuse_release_in_bounds()?;
+        let words: Vec<_> =
+            ["run".to_owned()].into_iter().chain(self.flags()).map(Into::into).collect();
+        let describe = |error| format!("{}; see `check run --help`", problem(&words, &error));
+        let mut question = Flags::try_parse_from(&words).map_err(describe)?.model.question();
+
+        // Further failures could shorten the path whose length the row expects.
+        if self.steps.is_some() {
+            let scenario = if self.bounds.is_empty() { DEFAULT_SCENARIO } else { CUSTOM };
+            question.scenario.get_or_insert_with(|| scenario.to_owned());
+        }
+
+        Ok(Question {
+            folder: Some(folder.to_owned()),
+            property: self.property.clone(),
+            invariants: self.invariants.clone(),
+            ..question
+        })
+    }
+
+    fn expects_path(&self) -> bool {
+        matches!(self.expect, Expect::Violated | Expect::Witnessed)
+    }
+
     /// Returns the equivalent flags of `check run`.
     fn flags(&self) -> Vec<String> {
         let mut flags = vec![format!("--protocol={}", self.protocol)];
@@ -492,16 +461,12 @@ impl SuiteRow {
     }
 
     fn set_expectations(&self, report: &mut Report) {
-        let applies = |kind| self.property.is_some() || kind != Kind::Witness;
-        for row in report.properties.iter_mut().filter(|row| applies(row.kind)) {
-            row.expected = Some(self.expect.into());
-            row.expected_steps = self.steps;
-        }
-        if self.expect == Expect::LosesNothing {
-            let lost = klog_trace::property::Property::DataLoss.id();
-            for row in report.properties.iter_mut().filter(|row| row.id == lost) {
-                row.expected = Some(Outcome::NotFound);
-            }
+        for row in &mut report.properties {
+            let applies = self.property.is_some() || row.kind != Kind::Witness;
+            let is_forbidden = self.expect == Expect::LosesNothing && row.id == DataLoss.id();
+            let expected = if is_forbidden { Outcome::NotFound } else { self.expect.into() };
+            row.expected = (applies || is_forbidden).then_some(expected);
+            row.expected_steps = self.steps.filter(|_| applies);
         }
     }
 }

@@ -15,7 +15,6 @@ use klog_search::system::state::StateExt as _;
 use klog_search::{DISAGREEMENT, Limits, ModelPanic};
 use klog_trace::Action;
 use klog_trace::bounds::Budget;
-use klog_trace::usage::print_error;
 use levelwise::{ResumeError, panic_message};
 
 use crate::rule;
@@ -183,22 +182,13 @@ pub fn cut_short(
     Ok(report)
 }
 
-/// If a rule aborted the search, for example by returning an invalid value, marks the report as
-/// bounded and returns the error message.
-pub fn take(report: &mut Report) -> Option<String> {
-    let sentence = sentence(&report.panic.as_ref()?.message)?;
-    report.panic = None;
-    report.bounded_by = Some(Cutoff::Rules);
-    Some(sentence)
-}
-
-/// Returns an error if a user's rule or an epoch overflow aborted the search before any violation
-/// was found.
-pub fn review(mut report: Report) -> Result<Report, String> {
-    match take(&mut report) {
-        Some(sentence) if report.violated().next().is_none() => return Err(sentence),
-        Some(sentence) => print_error(&format!("check: {sentence}")),
-        None => {}
-    }
-    Ok(report)
+/// Marks each search that a rule has aborted as bounded. Returns its index and the error message.
+pub fn take_all(runs: &mut [Report]) -> Vec<(usize, String)> {
+    let take = |(index, run): (usize, &mut Report)| {
+        let sentence = sentence(&run.panic.as_ref()?.message)?;
+        run.panic = None;
+        run.bounded_by = Some(Cutoff::Rules);
+        Some((index, sentence))
+    };
+    runs.iter_mut().enumerate().filter_map(take).collect()
 }

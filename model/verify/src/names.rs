@@ -7,7 +7,7 @@
 //! add. `full-klog` is the version that keeps the safeguards when a fault or a line is added.
 
 use std::cmp::Reverse;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use klog_lang::{any_of, suggestions};
 use klog_model::fault::Fault;
@@ -227,12 +227,11 @@ pub fn protocol(typed: &str) -> Result<Protocol, String> {
 
 /// Like [`protocol`], but the version may be a protocol file, whose path starts at `folder`. Two
 /// faults of one rule are refused, whereas in a stored trace the later one applies.
-pub fn protocol_or_file(typed: &str, folder: &Path) -> Result<Protocol, String> {
+pub fn protocol_or_file(typed: &str, folder: Option<&Path>) -> Result<Protocol, String> {
     let parts = parts_in(typed, folder);
-    let version = if ProtocolFile::is_path(parts[0]) {
-        version_in_file(&folder.join(parts[0]))?
-    } else {
-        version(parts[0])?
+    let version = match file_in(parts[0], folder) {
+        Some(file) => version_in_file(&file)?,
+        None => version(parts[0])?,
     };
 
     let protocol = with_parts(version, &parts[1..])?;
@@ -244,23 +243,24 @@ pub fn protocol_or_file(typed: &str, folder: &Path) -> Result<Protocol, String> 
 }
 
 /// Returns the invariants of the file in [`protocol_or_file`], if it names one.
-pub fn invariants_of_file(typed: &str, folder: &Path) -> Result<Vec<String>, String> {
-    let version = parts_in(typed, folder)[0];
-    if !ProtocolFile::is_path(version) {
-        return Ok(Vec::new());
-    }
-    Ok(ProtocolFile::parse(&ProtocolFile::read(&folder.join(version))?)?.invariants)
+pub fn invariants_of_file(typed: &str, folder: Option<&Path>) -> Result<Vec<String>, String> {
+    let Some(file) = file_in(parts_in(typed, folder)[0], folder) else { return Ok(Vec::new()) };
+    Ok(ProtocolFile::parse(&ProtocolFile::read(&file)?)?.invariants)
 }
 
 /// Returns the faults and rules that follow the version or the file in [`protocol_or_file`].
-pub fn typed_changes<'a>(typed: &'a str, folder: &Path) -> Vec<&'a str> {
+pub fn typed_changes<'a>(typed: &'a str, folder: Option<&Path>) -> Vec<&'a str> {
     parts_in(typed, folder).split_off(1)
 }
 
 /// A file's name may contain a `+`, so the text is not split if all of it names a file.
-fn parts_in<'a>(typed: &'a str, folder: &Path) -> Vec<&'a str> {
-    let is_file = ProtocolFile::is_path(typed) && folder.join(typed).is_file();
+fn parts_in<'a>(typed: &'a str, folder: Option<&Path>) -> Vec<&'a str> {
+    let is_file = file_in(typed, folder).is_some_and(|file| file.is_file());
     if is_file { vec![typed] } else { parts(typed) }
+}
+
+fn file_in(typed: &str, folder: Option<&Path>) -> Option<PathBuf> {
+    folder.filter(|_| ProtocolFile::is_path(typed)).map(|folder| folder.join(typed))
 }
 
 fn version_in_file(path: &Path) -> Result<Protocol, String> {

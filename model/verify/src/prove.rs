@@ -10,7 +10,8 @@ pub mod fixes;
 mod tests;
 
 use std::sync::LazyLock;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use klog_model::Protocol;
 use klog_model::fault::Fault;
@@ -18,19 +19,20 @@ use klog_model::rules::Rules;
 use klog_proof::obligation::Obligation;
 use klog_proof::solver::{Answer, Solver};
 use klog_proof::spec::Spec;
-use klog_search::report::{Report, Row};
+use klog_search::report::{Job, Report, Row, run};
 use klog_search::scenario::by_name;
 use klog_search::system::System;
+use klog_search::{Checks, Files, Limits};
 use klog_terminal::parallel::parallel_map;
 use klog_trace::Elections;
-use klog_trace::property::Property::CommittedSurvives;
-use klog_trace::property::Property::OneCopySuffices;
+use klog_trace::property::Property::{CommittedSurvives, OneCopySuffices};
 
 use crate::account::cause::gap;
-use crate::names;
 use crate::rule::forms::Form;
 use crate::rule::{Line, with_implied};
-use crate::sweep::new_loss;
+use crate::run::sweep_through;
+use crate::sweep::{Sweep, new_loss};
+use crate::{Error, Listener, abort, names};
 
 /// The proof specification of the rules that `klog serve` runs. [`PLAIN`] is a special case of it.
 pub static KLOG: LazyLock<Spec> = LazyLock::new(|| {
@@ -218,4 +220,20 @@ impl Prover<'_> {
 pub fn loss(run: &Report) -> Option<&Row> {
     let violated = |id| run.violated().find(|row| row.id == id);
     violated(CommittedSurvives.id()).or(violated(OneCopySuffices.id())).or(new_loss(run))
+}
+
+/// Looks for a loss in the scenarios of a sweep. A proof that fails does not show that there is one.
+pub fn search(
+    protocol: &Protocol,
+    threads: usize,
+    listener: &dyn Listener,
+) -> Result<Vec<Report>, Error> {
+    let sweep =
+        Sweep { protocol: protocol.clone(), only: None, checks: Checks::Safety, symmetry: true };
+    let limits = Limits { states: Some(4_000_000), threads, ..Limits::default() };
+    let stages = sweep.scenarios().into_iter().map(Into::into).collect();
+    let search = |job: &Job, limits: &Limits| {
+        abort::cut_short(job, limits, &|limits| run(job, limits, &Files::default()))
+    };
+    Ok(sweep_through(&sweep, stages, &limits, listener, &search)?.runs)
 }

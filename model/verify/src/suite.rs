@@ -2,6 +2,8 @@
 //!
 //! A *cluster* such as `(3, 1, 2)` gives the numbers of brokers, records and failures.
 
+pub mod run;
+
 use klog_model::Protocol;
 use klog_model::fault::{Detection, Fault};
 use klog_trace::action::Node;

@@ -635,13 +635,12 @@ pub fn decisive(runs: &[Report]) -> Option<&Report> {
     })
 }
 
-/// Returns the index of the search of one question whose trace is shown: the [`decisive`] one, or
-/// else the one with the shortest loss.
-pub fn answering(runs: &[Report]) -> Option<usize> {
+/// Returns the search of one question whose trace is shown: the [`decisive`] one, or else the one
+/// with the shortest loss.
+pub fn answering(runs: &[Report]) -> Option<&Report> {
     let losses = runs.iter().filter_map(|run| Some((run, run.loss()?.steps?)));
     let shortest = losses.min_by_key(|(_, steps)| *steps).map(|(run, _)| run);
-    let shown = decisive(runs).filter(|run| run.unreached.is_empty()).or(shortest)?;
-    runs.iter().position(|run| std::ptr::eq(run, shown))
+    decisive(runs).filter(|run| run.unreached.is_empty()).or(shortest)
 }
 
 /// Whether the run violates this property, or shows this witness.

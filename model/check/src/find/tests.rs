@@ -29,7 +29,7 @@ struct Cluster {
 impl Cluster {
     fn of(flags: &str) -> Self {
         let flags = Flags::parse_from(format!("find {flags}").split(' '));
-        let (_, protocol, bounds) = flags.model.resolve().unwrap();
+        let (_, protocol, bounds) = flags.model.question().resolve().unwrap();
         Self { protocol, merged: bounds.into() }
     }
 

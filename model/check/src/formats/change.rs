@@ -6,25 +6,24 @@ use klog_model::KAFKA;
 use klog_search::report::Report;
 use klog_search::text::{self, counted};
 use klog_terminal::screen::{paragraphs, wrap};
+use klog_verify::Answer;
 use klog_verify::account::cause::gap_title;
 use klog_verify::change::{Change, Finding};
+use klog_verify::counterexample::Counterexample;
 
-use super::Results;
 use super::run::{only_walked, recorded, steps};
 use super::suite::table;
-use crate::answer::{Detail, answer_among, shortfall, simplified};
 use crate::counterexample;
+use crate::sentences::{Detail, sentences_among, shortfall, simplified};
 
 /// The most scenarios that a sentence names without `--verbose`.
 const MAX_NAMED: usize = 3;
 
-pub fn text(change: &Change, results: &Results<'_>) -> String {
-    let &Results { runs, criterion, verbose, .. } = results;
-    let mut parts = vec![paragraphs(summary(change, results))];
+pub fn text(change: &Change, answer: &Answer, verbose: bool) -> String {
+    let runs = &answer.runs;
+    let mut parts = vec![paragraphs(summary(change, answer, verbose))];
 
-    if let Some(worst) = change.worst() {
-        let run = &runs[worst.run];
-        let row = run.properties.iter().find(|row| row.id == worst.property).expect("it has a row");
+    if let Some(Counterexample { run, row }) = answer.counterexample() {
         let mut title = super::title(run) + "\n" + &wrap("within ", &text::bounds_text(run));
         // This search ran with some of Kafka's gaps fixed by further rules, which the title lists
         // after the user's.
@@ -36,7 +35,7 @@ pub fn text(change: &Change, results: &Results<'_>) -> String {
         let mut with_one_row = run.clone();
         with_one_row.properties.retain(|other| other.id == row.id);
         let alone = std::slice::from_ref(&with_one_row);
-        let verdict = answer_among(criterion, &with_one_row, alone, Detail::of(verbose));
+        let verdict = sentences_among(answer.criterion, &with_one_row, alone, Detail::of(verbose));
         parts.extend([title, steps(run, row, runs, verbose)]);
         parts.push(paragraphs(verdict) + &counterexample::next(run, row));
     }
@@ -50,8 +49,8 @@ pub fn text(change: &Change, results: &Results<'_>) -> String {
 }
 
 /// Returns the verdict in sentences.
-pub fn summary(change: &Change, results: &Results<'_>) -> Vec<String> {
-    let runs = results.runs;
+pub fn summary(change: &Change, answer: &Answer, verbose: bool) -> Vec<String> {
+    let runs = &answer.runs;
     let mut sentences = vec![match properties(&change.adds, runs) {
         Some(added) => format!("Your change ADDS violations to {KAFKA}: {added}."),
         None => format!("Your change adds no violation to {KAFKA} in the states searched."),
@@ -81,13 +80,13 @@ pub fn summary(change: &Change, results: &Results<'_>) -> Vec<String> {
         sentences.push("Those still fail the run; docs/findings.md describes the gaps.".into());
     }
 
-    sentences.extend(coverage(change, results));
-    sentences.extend(only_walked(results));
+    sentences.extend(coverage(change, answer, verbose));
+    sentences.extend(only_walked(answer, verbose));
     sentences.extend(runs.first().and_then(simplified));
     sentences
 }
 
-fn coverage(change: &Change, results: &Results<'_>) -> Vec<String> {
+fn coverage(change: &Change, answer: &Answer, verbose: bool) -> Vec<String> {
     let tried = counted(change.tried as u64, "scenarios");
     let exhausted = change.tried - change.bounded.len();
     let mut sentences =
@@ -96,9 +95,9 @@ fn coverage(change: &Change, results: &Results<'_>) -> Vec<String> {
         ("Bounded (see --max-states)", &change.bounded[..]),
         ("A violation that is kept could hide a new one in", &change.masked),
         ("NOT tried, because the run ended", &change.untried),
-        ("NOT tried with your sizes and settings", results.left_out),
+        ("NOT tried with your sizes and settings", &answer.left_out),
     ] {
-        if scenarios.len() > MAX_NAMED && !results.verbose {
+        if scenarios.len() > MAX_NAMED && !verbose {
             let count = scenarios.len();
             sentences.push(format!("{label}: {count} scenarios (--verbose names them)."));
         } else if !scenarios.is_empty() {

@@ -7,22 +7,21 @@ use klog_search::system::scope::Scope;
 use klog_search::text::{self, thousands};
 use klog_terminal::screen::{paragraphs, wrap};
 use klog_trace::bounds::{Budget, Clock};
-use klog_verify::sweep::answering;
+use klog_verify::Answer;
+use klog_verify::counterexample::{has_unknown_violation, shown_row};
 use klog_verify::verdict::Criterion;
 
-use super::run::{recorded, shown_row, steps, untried};
-use crate::answer::{Detail, answer_among, exempt, has_unknown_violation};
+use super::run::{recorded, steps, untried};
 use crate::counterexample;
+use crate::sentences::{Detail, exempt, sentences_among};
 
 /// Formats the searches, which all have the same total and the same cluster.
-pub fn text(runs: &[Report], verbose: bool) -> String {
+pub fn text(answer: &Answer, verbose: bool) -> String {
+    let runs = &answer.runs;
     let scopes: Vec<Scope> = runs.iter().map(Report::scope).collect();
     let unfinished = runs.iter().find(|run| !run.exhausted());
     let failed = runs.iter().find(|run| has_unknown_violation(run));
-    // The verdict is about one search: the first with an unknown violation, or else one with a
-    // trace to show, or else one that is not exhausted, or else the first.
-    let with_trace = answering(runs).map(|index| &runs[index]);
-    let run = failed.or(with_trace).or(unfinished).unwrap_or(&runs[0]);
+    let run = answer.deciding_run().expect("any N failures always have one");
     let shown = shown_row(run);
     // A counterexample speaks for itself, but any other verdict holds only as far as was searched.
     let has_counters = verbose || shown.is_none();
@@ -50,7 +49,7 @@ pub fn text(runs: &[Report], verbose: bool) -> String {
     }
     parts.push(notes);
 
-    let mut sentences = answer_among(Criterion::Properties, run, runs, Detail::of(verbose));
+    let mut sentences = sentences_among(Criterion::Properties, run, runs, Detail::of(verbose));
     if run.violated().next().is_some() && failed.is_none() {
         sentences.extend(beyond_known_violation(unfinished));
     }

@@ -5,23 +5,24 @@ use klog_search::report::{Outcome, Report, Row};
 use klog_search::text;
 use klog_terminal::ci::{Case, CaseResult, Suite, junit};
 use klog_trace::property::{Kind, Property};
+use klog_verify::Answer;
 use klog_verify::verdict::{RowStatus, Verdict};
 
-use super::{Results, title, verdict};
-use crate::answer::{answer, shortfall};
+use super::{title, verdict};
 use crate::counterexample::counterexample;
+use crate::sentences::{sentences, shortfall};
 
 /// The test case that does not pass if the search was incomplete or vacuous.
 const SEARCH: &str = "search";
 
-pub fn write(results: &Results<'_>) -> String {
-    let suites: Vec<Suite> = results.runs.iter().map(|run| suite(results, run)).collect();
+pub fn write(answer: &Answer) -> String {
+    let suites: Vec<Suite> = answer.runs.iter().map(|run| suite(answer, run)).collect();
     junit("check", &suites)
 }
 
-fn suite(results: &Results<'_>, run: &Report) -> Suite {
+fn suite(answer: &Answer, run: &Report) -> Suite {
     let case = |row: &Row| {
-        let result = match results.criterion.status(run, row) {
+        let result = match answer.criterion.status(run, row) {
             RowStatus::Met => {
                 why_untested(run, row).map_or(CaseResult::Passed, CaseResult::Skipped)
             }
@@ -34,7 +35,7 @@ fn suite(results: &Results<'_>, run: &Report) -> Suite {
         Case { name: row.id.into(), result }
     };
 
-    let search = match results.criterion.verdict_of_search(run) {
+    let search = match answer.criterion.verdict_of_search(run) {
         Verdict::Error => {
             let message = run.panic.as_ref().map_or("two searches differ", |panic| &panic.message);
             CaseResult::Error(message.to_owned(), text::report(run))
@@ -42,13 +43,13 @@ fn suite(results: &Results<'_>, run: &Report) -> Suite {
         Verdict::Passed => CaseResult::Passed,
         // The search was bounded or vacuous. That is a failure only if it decides the exit code, so
         // not if a violation was found as well.
-        _ if results.falls_short(run) => CaseResult::Inconclusive(shortfall(run)),
+        _ if answer.falls_short(run) => CaseResult::Inconclusive(shortfall(run)),
         _ => CaseResult::Skipped(text::verdict(run)),
     };
 
     let cases =
         run.properties.iter().map(case).chain([Case { name: SEARCH.into(), result: search }]);
-    let output = format!("{}\n{}", text::brief(run), answer(results.criterion, run).join("\n"));
+    let output = format!("{}\n{}", text::brief(run), sentences(answer.criterion, run).join("\n"));
     Suite { title: title(run), seconds: run.seconds, output, cases: cases.collect() }
 }
 

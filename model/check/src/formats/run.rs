@@ -10,44 +10,37 @@ use klog_trace::bounds::Elr;
 use klog_trace::property::Kind;
 use klog_trace::property::Property::{AcknowledgedHonestly, CommittedSurvives, OneCopySuffices};
 use klog_verify::account::GUARANTEE;
-use klog_verify::suite;
-use klog_verify::sweep::{decisive, hits, new_loss};
+use klog_verify::counterexample::{blame, shown_row};
+use klog_verify::sweep::{hits, new_loss};
 use klog_verify::vacuity::{unasked_rules, with_failures};
 use klog_verify::verdict::{Criterion, Verdict};
+use klog_verify::{Answer, suite};
 
-use super::Results;
 use super::suite::table;
-use crate::answer::{
-    Detail, activity, adds_no_loss, answer_among, asks_for_one_property, blame, causes, exempt,
-    guarantee_holds, invariants_that_hold, known_losses, left_out, needs_full_interleaving,
-    simplified, unchecked, violated, worst_violation,
-};
 use crate::counterexample::{self, counterexample, follow_up_commands, in_model_terms};
 use crate::invocation::Invocation;
 use crate::model_args::protocol_flags;
+use crate::sentences::{
+    Detail, activity, adds_no_loss, asks_for_one_property, causes, exempt, guarantee_holds,
+    invariants_that_hold, known_losses, left_out, needs_full_interleaving, sentences_among,
+    simplified, unchecked, violated,
+};
 
 const WITHOUT_ELR: &str = "Without the ELR a power loss can lose a record under any rules. So \
     power losses were NOT tried where the unchanged rules fail in the same steps.";
 
 /// Formats one search, or all searches of a sweep.
-pub fn text(results: &Results<'_>) -> String {
-    let runs = results.runs;
-    let [.., last] = runs else { return String::new() };
-    // Whether the search for one requested goal, other than a loss, has reached it.
-    let found_goal = last.bounded_by == Some(Cutoff::Goal) && last.loss().is_none();
-    let broken = runs.iter().find(|run| Verdict::of_search(run) == Verdict::Error);
-
-    // `decisive` returns the run with the worst finding, if any run has one.
-    match decisive(runs).or(broken) {
-        None if runs.len() == 1 || found_goal => of_run(last, results),
-        Some(run) => of_run(run, results),
-        None => of_clean_sweep(results),
+pub fn text(answer: &Answer, verbose: bool) -> String {
+    match answer.deciding_run() {
+        Some(run) => of_run(run, answer, verbose),
+        None => of_clean_sweep(answer, verbose),
     }
 }
 
 /// Formats `run` in detail, and summarizes the other runs.
-fn of_run(run: &Report, results: &Results<'_>) -> String {
-    let &Results { runs, criterion, verbose, .. } = results;
+fn of_run(run: &Report, answer: &Answer, verbose: bool) -> String {
+    let runs = &answer.runs;
+    let criterion = answer.criterion;
     // Some scenarios lose a record on purpose. If the user's change adds nothing to that, the trace
     // would seem to blame the change, so it is shown only with `--verbose`.
     let shown = shown_row(run).filter(|_| verbose || !adds_no_loss(criterion, run));
@@ -91,7 +84,12 @@ fn of_run(run: &Report, results: &Results<'_>) -> String {
     if verbose && run.violated().next().is_none() {
         sentences.extend(exempt(std::slice::from_ref(run)));
     }
-    sentences.extend(answer_among(criterion, run, std::slice::from_ref(run), Detail::of(verbose)));
+    sentences.extend(sentences_among(
+        criterion,
+        run,
+        std::slice::from_ref(run),
+        Detail::of(verbose),
+    ));
     if new_loss(run).is_some() && run.violated().next().is_none() {
         sentences.push(format!("Unchanged, {} has no such loss here.", run.protocol));
     }
@@ -106,16 +104,6 @@ fn of_run(run: &Report, results: &Results<'_>) -> String {
 
     parts.retain(|part| !part.is_empty());
     parts.join("\n")
-}
-
-/// Returns the row whose path answers the question, if it has one.
-pub fn shown_row(run: &Report) -> Option<&Row> {
-    let asked = match &run.properties[..] {
-        [only] => Some(only),
-        _ => None,
-    };
-    let shown = worst_violation(run).or(new_loss(run)).or(run.loss()).or(asked);
-    shown.filter(|row| row.told.is_some())
 }
 
 /// Formats a row's path as a table. `runs` are all searches of the question.
@@ -260,8 +248,8 @@ fn elsewhere(shown: &Report, runs: &[Report]) -> Option<String> {
 }
 
 /// Formats a sweep in which the changed rules caused no violation and no loss.
-fn of_clean_sweep(results: &Results<'_>) -> String {
-    let &Results { runs, left_out, verbose, .. } = results;
+fn of_clean_sweep(answer: &Answer, verbose: bool) -> String {
+    let Answer { runs, left_out, .. } = answer;
     let mut text = format!("{} in each scenario\n\n", text::protocol(&runs[0]));
     if verbose {
         text += &(table(runs) + "\n");
@@ -269,7 +257,7 @@ fn of_clean_sweep(results: &Results<'_>) -> String {
 
     let bounded: Vec<&Report> = runs.iter().filter(|run| !run.complete()).collect();
     let states = text::thousands(runs.iter().map(|run| run.unique).sum());
-    let seconds: f64 = runs.iter().chain(results.walked).map(|run| run.seconds).sum();
+    let seconds: f64 = runs.iter().chain(&answer.walked).map(|run| run.seconds).sum();
     text += &wrap("", &format!("{} That took {states} states and {seconds:.1} s.", coverage(runs)));
 
     let mut sentences = Vec::from_iter(known_losses(&runs[0]));
@@ -295,7 +283,7 @@ fn of_clean_sweep(results: &Results<'_>) -> String {
     if runs.iter().map(Report::scope).all(|scope| scope.bounds.elr == Elr::Off) {
         sentences.push(WITHOUT_ELR.to_owned());
     }
-    sentences.extend(only_walked(results));
+    sentences.extend(only_walked(answer, verbose));
     sentences.extend(simplified(&runs[0]));
     if !left_out.is_empty() {
         let count = counted(left_out.len() as u64, "scenarios");
@@ -303,19 +291,19 @@ fn of_clean_sweep(results: &Results<'_>) -> String {
         let names = if is_named { left_out.join(", ") } else { "--verbose names them".into() };
         sentences.push(format!("NOT tried with your sizes and settings: {count} ({names})."));
     }
-    if results.verdict == Verdict::Passed {
+    if answer.verdict() == Verdict::Passed {
         sentences.push("The change PASSES within these bounds.".to_owned());
     }
     text + &sentences.iter().map(|sentence| wrap("", sentence)).collect::<String>()
 }
 
 /// Names the sizes that a sweep has only taken walks in, and says how often the change acted.
-pub fn only_walked(results: &Results<'_>) -> Option<String> {
-    let figures = results.walked?.walks.as_ref()?;
+pub fn only_walked(answer: &Answer, verbose: bool) -> Option<String> {
+    let figures = answer.walked.as_ref()?.walks.as_ref()?;
     let sentence = format!("Only walked: {} found no violation.", text::walked(figures));
     let mut sentences = vec![sentence, activity(figures)];
-    sentences.extend(left_out(figures, Detail::of(results.verbose)));
-    if results.runs[0].properties.iter().any(|row| row.expression.is_some()) {
+    sentences.extend(left_out(figures, Detail::of(verbose)));
+    if answer.runs[0].properties.iter().any(|row| row.expression.is_some()) {
         sentences.push("The walks did NOT check your invariants.".to_owned());
     }
     Some(sentences.join(" "))

@@ -11,8 +11,8 @@ use klog_verify::names;
 use klog_verify::verdict::Verdict;
 
 use super::title;
-use crate::answer::{causes, findings};
 use crate::counterexample::{self, counterexample};
+use crate::sentences::{causes, findings};
 
 /// Formats the table of runs, the trace of one loss, and the totals.
 pub fn text(runs: &[Report], verdict: Verdict) -> String {

@@ -3,7 +3,7 @@
 use std::fs;
 use std::sync::Arc;
 
-use klog_check::formats::{Format, Results};
+use klog_check::formats::Format;
 use klog_explorer::models::Models;
 use klog_explorer::page::document;
 use klog_explorer::query::{PageState, Query};
@@ -12,9 +12,9 @@ use klog_search::{Files, Limits};
 use klog_support::{exit, run, run_in};
 use klog_trace::bounds::Bounds;
 use klog_verify::abort::is_endless;
-use klog_verify::names;
 use klog_verify::rule::samples;
 use klog_verify::verdict::Criterion;
+use klog_verify::{Answer, names};
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
@@ -140,19 +140,9 @@ fn a_panic_of_a_rule_in_rust_is_an_internal_error() {
         rules.waits = Arc::new(|_, _| panic!("a bug"));
     });
     let report = klog_search::report::run(&job, &Limits::default(), &Files::default());
-    let runs = [report.expect("it starts")];
-    let criterion = Criterion::Properties;
-    let results = Results {
-        walked: None,
-        runs: &runs,
-        left_out: &[],
-        change: None,
-        criterion,
-        verdict: criterion.verdict(&runs),
-        verbose: false,
-    };
-    let written = |format| Format::by_name(format).expect("a format").write(&results);
-    assert_eq!(i32::from(results.verdict.exit()), exit::INTERNAL_ERROR);
+    let answer = Answer::of(Criterion::Properties, vec![report.expect("it starts")]);
+    let written = |format| Format::by_name(format).expect("a format").write(&answer, false);
+    assert_eq!(i32::from(answer.verdict().exit()), exit::INTERNAL_ERROR);
     assert!(written("human").contains("the model PANICKED: a bug"));
     assert!(written("junit").contains("errors=\"1\"") && written("junit").contains("<error "));
 }

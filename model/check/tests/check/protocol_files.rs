@@ -41,7 +41,8 @@ fn a_file_is_its_base_with_its_changes_however_it_was_saved() {
 fn a_file_takes_further_faults_and_can_amend_a_shipped_one() {
     let amended = r#"{"base": "fluss-0.9", "rules": [{"rule": "follower_hw: hw", "source": ""}]}"#;
     let folder = folder_with(amended.as_bytes());
-    let protocol = names::protocol_or_file("mine.json+KIP-279", folder.path()).expect("a protocol");
+    let protocol =
+        names::protocol_or_file("mine.json+KIP-279", Some(folder.path())).expect("a protocol");
     assert_eq!(protocol.name, "fluss-0.9");
     assert_eq!(protocol.added(), ["epoch-lookup-exact", "own:(follower_hw: hw)"]);
 }

@@ -128,7 +128,8 @@ fn with_panics(times: usize, message: &'static str) -> Report {
 #[test]
 fn a_disagreement_between_the_engines_is_an_internal_failure() {
     for message in ["planted", DISAGREEMENT] {
-        let report = abort::review(with_panics(1, message)).unwrap();
+        let mut report = with_panics(1, message);
+        assert_eq!(abort::take_all(std::slice::from_mut(&mut report)), []);
         let notes = klog_search::text::notes(&report);
         assert!(notes.contains(DISAGREEMENT) && notes.contains(message), "{notes}");
 

@@ -232,7 +232,7 @@ fn chosen_protocol(args: &Args) -> Result<Option<Protocol>, String> {
         return Ok(None);
     };
 
-    let protocol = names::protocol_or_file(&name, Path::new(""))?;
+    let protocol = names::protocol_or_file(&name, Some(Path::new("")))?;
     if protocol.rules().reads(Knowledge::Id) {
         return Err(
             "a drill names brokers by role, but a rule reads `id`; leave --protocol out".into()

@@ -71,7 +71,7 @@ fn cases(summary: &Summary, paths: &[PathBuf]) -> Vec<Case> {
 /// The protocol of `--protocol`. Its safeguards are off, because the pipe to the replica has no
 /// input for epoch starts or objections.
 fn protocol_of_pipe(typed: &str) -> Result<Protocol, String> {
-    let protocol = names::protocol_or_file(typed, Path::new(""))?;
+    let protocol = names::protocol_or_file(typed, Some(Path::new("")))?;
     names::require_plain_change(&protocol, "--exec")?;
     Ok(protocol.with_safeguards(Safeguards::Off))
 }

@@ -4,30 +4,29 @@
 //! A verdict says one thing: that a record is lost, that the rules are not at fault for a loss, or
 //! what holds. A sentence that says that something holds names the failures that were tried.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use klog_model::PLAIN;
 use klog_search::report::{Cutoff, Outcome, Report, Row, WalkFigures};
-use klog_search::system::System;
 use klog_search::text::{self, counted};
 use klog_search::walks::Searches;
 use klog_terminal::screen::listed;
-use klog_trace::acks::{Loss, weak_acks};
+use klog_trace::acks::weak_acks;
 use klog_trace::ghost::Exemption;
-use klog_trace::progress::Progress;
 use klog_trace::property::Kind;
 use klog_trace::property::Property::{self, CommittedSurvives};
-use klog_verify::account::blame::Blame;
-use klog_verify::account::cause::{Cause, ending};
-use klog_verify::account::{self, Account};
+use klog_verify::account::cause::Cause;
+use klog_verify::counterexample::{
+    Counterexample, account_of_violation, blame, cause_of, has_unknown_violation, loss_cause,
+    worst_violation,
+};
 use klog_verify::rule::simplification;
 use klog_verify::sweep::new_loss;
 use klog_verify::vacuity::{
     is_about_metadata, unchecked_invariants, vacuity, with_failures, would_act,
 };
 use klog_verify::verdict::{Criterion, Verdict, is_missing, is_named_scenario};
-use klog_verify::{in_force, invariants, names};
+use klog_verify::{account, in_force, invariants, names};
 
 /// How much a verdict says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,12 +54,12 @@ const WITHOUT_EPOCH_STARTS: &str =
     "klog prevents this with its epoch starts, which plain-isr leaves out.";
 
 /// Returns the full verdict of one search as paragraphs of one or two sentences.
-pub fn answer(criterion: Criterion, run: &Report) -> Vec<String> {
-    answer_among(criterion, run, std::slice::from_ref(run), Detail::Full)
+pub fn sentences(criterion: Criterion, run: &Report) -> Vec<String> {
+    sentences_among(criterion, run, std::slice::from_ref(run), Detail::Full)
 }
 
-/// Like [`answer`], for a question that takes several searches. `run` is the one that is shown.
-pub fn answer_among(
+/// Like [`sentences`], for a question that takes several searches. `run` is the one that is shown.
+pub fn sentences_among(
     criterion: Criterion,
     run: &Report,
     runs: &[Report],
@@ -250,24 +249,6 @@ pub fn findings(run: &Report) -> String {
     }
 }
 
-/// Picks the violation to show. A lost record comes first, then a user's invariant, then any other,
-/// and then progress. Within each of these the shortest is picked.
-pub fn worst_violation(run: &Report) -> Option<&Row> {
-    let rank = |row: &&Row| {
-        let is_loss = row.id == CommittedSurvives.id();
-        let is_invariant = row.kind == Kind::Always;
-        let is_stated = row.expression.is_some();
-        (Reverse((is_loss, is_stated, is_invariant)), row.steps.unwrap_or(usize::MAX))
-    };
-    run.violated().min_by_key(rank)
-}
-
-/// Whether the run has a violation other than the stale truncation, which only epoch starts prevent
-/// (rule EP1).
-pub fn has_unknown_violation(run: &Report) -> bool {
-    run.violated().any(|row| row.id != Property::NoStaleTruncation.id())
-}
-
 /// Lists the causes of losses that violate no property, with the number of runs for each cause.
 pub fn causes<'a>(runs: impl IntoIterator<Item = &'a Report>) -> Option<String> {
     let mut counts: BTreeMap<Cause, u64> = BTreeMap::new();
@@ -353,36 +334,6 @@ fn violation(run: &Report, row: &Row, detail: Detail) -> Vec<String> {
     lines
 }
 
-/// Returns `None` if the path is unknown, or cannot be replayed here.
-fn account_of_violation(run: &Report, row: &Row, blame: Option<&Blame>) -> Option<Account> {
-    let system = system(run)?;
-    let path = row.path.as_ref()?;
-    if let Some(invariant) = invariants::text_of(row) {
-        return account::of_invariant(&system, path, &invariant);
-    }
-    match Progress::by_id(row.id) {
-        Some(progress) => Some(account::of_stall(progress, path.len(), row.round_from, blame)),
-        None => account::of_violation(&system, path, Property::by_id(row.id)?, blame?),
-    }
-}
-
-/// Finds the cause of this row's violation or loss.
-pub fn blame(run: &Report, row: &Row) -> Option<Blame> {
-    let system = system(run)?;
-    let path = row.path.as_ref()?;
-
-    match (Property::by_id(row.id), row.result) {
-        (Some(property), Outcome::Violated) => Some(Blame::of_violation(&system, path, property)),
-        (_, Outcome::Witnessed) => {
-            let (_, history) = ending(&system, path);
-            let &(_, incident) = history.incidents().first()?;
-            Some(Blame::of(&system, path, incident))
-        }
-        _ if row.expression.is_some() => None,
-        _ => Blame::of_stall(&system.protocol),
-    }
-}
-
 /// Describes a loss that violates none of the checked properties.
 fn loss(
     criterion: Criterion,
@@ -391,8 +342,7 @@ fn loss(
     row: &Row,
     detail: Detail,
 ) -> Vec<String> {
-    let account = system(run).zip(row.path.as_ref());
-    let mut lines = match account.and_then(|(system, path)| account::of_path(&system, path)) {
+    let mut lines = match (Counterexample { run, row }).account() {
         Some(account) => account::verdict(&account),
         None if row.steps.is_some() => vec![format!("A record is LOST{}.", length(row))],
         None => vec!["A record is LOST.".into(), NO_TRACE.into()],
@@ -551,29 +501,4 @@ fn what_holds(runs: &[Report]) -> Option<String> {
         format!("Within these bounds {holds}{failures}.")
     };
     Some(sentence)
-}
-
-/// Returns the cause and trace length of a loss, if the run has a loss but no violation.
-fn loss_cause(run: &Report) -> Option<(Cause, usize)> {
-    if run.violated().next().is_some() {
-        return None;
-    }
-    let row = run.loss()?;
-    cause_of(run, row).zip(row.steps)
-}
-
-fn cause_of(run: &Report, row: &Row) -> Option<Cause> {
-    let (view, history) = ending(&system(run)?, row.path.as_ref()?);
-    let counts_every_loss = row.id == Property::DataLoss.id();
-    let is_meant = |loss: &Loss| counts_every_loss || loss.readable;
-    let (loss, record) = history.losses().find(|(loss, _)| is_meant(loss))?;
-    Cause::of(loss, record, &view)
-}
-
-/// Rebuilds the run's model. Returns `None` for rules written in Rust.
-fn system(run: &Report) -> Option<System> {
-    let searched = run.scope();
-    // Drop the limit on all failures together, which a replay does not need.
-    let scope = searched.rebounded(searched.bounds.clone());
-    Some(System::new(names::protocol(&text::protocol(run)).ok()?, scope))
 }

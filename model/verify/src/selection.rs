@@ -1,13 +1,11 @@
 //! Decides what a run checks, from its property and the invariants that it is given.
 
 use klog_search::Goal;
-use klog_terminal::exit::UsageError;
 use klog_trace::action::Node;
 use klog_trace::property::Kind;
-use klog_verify::invariants::Invariants;
-use klog_verify::names;
 
-use super::model_args::ModelArgs;
+use crate::invariants::Invariants;
+use crate::{Question, names};
 
 /// What a run checks.
 pub struct Selection {
@@ -18,15 +16,10 @@ pub struct Selection {
 }
 
 impl Selection {
-    /// `stated` are the invariants beside those of the model's protocol file.
-    pub fn of(
-        model: &ModelArgs,
-        property: Option<&str>,
-        stated: &[String],
-        brokers: Node,
-    ) -> Result<Self, UsageError> {
-        let of_file = names::invariants_of_file(&model.protocol, &model.folder)?;
-        let invariants = Invariants::parse(&[&of_file, stated].concat(), brokers)?;
+    pub fn of(question: &Question, brokers: Node) -> Result<Self, String> {
+        let Question { protocol, folder, property, invariants: stated, .. } = question;
+        let of_file = names::invariants_of_file(protocol, folder.as_deref())?;
+        let invariants = Invariants::parse(&[of_file, stated.clone()].concat(), brokers)?;
         let Some(property) = property else { return Ok(Self { only: None, invariants }) };
 
         if let Some((id, invariants)) = invariants.named(property) {
@@ -47,14 +40,14 @@ impl Selection {
         Ok(selection)
     }
 
-    fn of_expression(text: &str, brokers: Node) -> Result<Self, UsageError> {
+    fn of_expression(text: &str, brokers: Node) -> Result<Self, String> {
         let invariants = Invariants::parse(&[text.to_owned()], brokers)?;
         let only = invariants.ids().next().map(|id| (id, Kind::Always));
         Ok(Self { only, invariants })
     }
 
     /// The names of the `invariants` are among those that an error suggests.
-    fn of_built_in(typed: &str, invariants: &Invariants) -> Result<Self, UsageError> {
+    fn of_built_in(typed: &str, invariants: &Invariants) -> Result<Self, String> {
         let built_in = Goal::all().map(|goal| goal.row().0);
         let id = names::pick("property", typed, built_in.chain(invariants.ids()), "properties")?;
         Ok(Self { only: Goal::of(id).map(Goal::row), invariants: Invariants::default() })

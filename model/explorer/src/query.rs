@@ -27,7 +27,7 @@ use klog_verify::rule::forms::Form;
 use klog_verify::rule::reading::expression;
 use klog_verify::rule::reductions::{may_hide_states, reads_hidden_field};
 use klog_verify::sweep::DEFAULT_SCENARIO;
-use klog_verify::{abort, in_force, names};
+use klog_verify::{abort, epochs, in_force, names};
 use levelwise::panic_message;
 use maud::{Markup, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -314,11 +314,11 @@ impl PageState {
         }
 
         let progress = Arc::new(Progress { is_cancelled: cancellation(), ..Progress::default() });
-        // `judge` searches one scenario after another, as `check run` does for a changed rule.
-        let found = match judge(start.navigator.protocol(), None, &progress) {
+        let of_main_story = names::scenario(epochs::SCENARIO)?.scope();
+        let found = match judge(start.navigator.name(), Some(of_main_story), &progress) {
             Verdict::Fails(found) => found,
             Verdict::Cancelled => return Ok(start),
-            Verdict::Passes(note) | Verdict::Undecided(note) => {
+            Verdict::Passes(note) | Verdict::KeepsGaps(note) | Verdict::Undecided(note) => {
                 return Ok(Self { note: Some(note + &start.caveats()), plays: false, ..start });
             }
         };
@@ -330,9 +330,9 @@ impl PageState {
                 of: Some(found.scenario),
                 within: Some(link_bounds::encode(&link_bounds::portable(
                     found.scope,
-                    &start.rules,
+                    &found.rules,
                 ))),
-                rules: Some(start.rules),
+                rules: Some(found.rules),
                 path: Some(StepCode::encode(&found.path)),
                 violates: found.violated,
                 at: Some(found.path.len()),

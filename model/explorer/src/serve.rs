@@ -17,7 +17,6 @@ use klog_show::workbench;
 use klog_trace::searched;
 use klog_verify::paths::loss::without_and_with_epochs;
 use klog_verify::paths::search::with_cancellation;
-use klog_verify::sweep::Stage;
 use klog_verify::traces::AnyTrace;
 use klog_verify::{abort, in_force, names};
 use levelwise::panic_message;
@@ -256,20 +255,19 @@ async fn verdict(
         let address = page::verdict::address(&rules, &link_bounds::encode(&scope));
 
         let shown = |verdict: Option<&Verdict>, progress: &Progress| {
-            html(page::verdict::judged(&rules, &address, verdict, progress).into_string())
+            html(page::verdict::judged(&address, verdict, progress).into_string())
         };
         if search == "cancel" {
             judge.leave(&tab);
             return Ok(shown(Some(&Verdict::Cancelled), &Progress::default()));
         }
 
-        let protocol = names::protocol(&rules)?;
-        in_force::require_every_fault(&protocol)?;
+        in_force::require_every_fault(&names::protocol(&rules)?)?;
         // The bounds of free play are far too large to search.
         let is_searchable = scope.bounds.records < free::RECORDS;
-        let own_stage = is_searchable.then(|| Stage::named(names::CUSTOM, scope));
+        let cluster = is_searchable.then_some(scope);
 
-        let trial = judge.watch(&address, &tab, || Trial::begin(protocol, own_stage));
+        let trial = judge.watch(&address, &tab, || Trial::begin(rules.clone(), cluster));
         Ok(shown(trial.verdict.get(), &trial.progress))
     };
     run_blocking(library, render).await

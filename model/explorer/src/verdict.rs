@@ -1,7 +1,7 @@
-//! The verdict on a changed protocol, from the searches and walks of `check run`.
+//! The verdict on a changed protocol, which is the answer that `check run` gets.
 //!
-//! It takes a moment if the change loses a record, and a minute if it does not. So a [`Judge`]
-//! works in the background, while the page asks how far it has come.
+//! It takes a moment if the change loses a record, and minutes if it does not. So a [`Judge`] works
+//! in the background, while the page asks how far it has come.
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -9,37 +9,30 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use klog_model::Protocol;
-use klog_search::report::{Outcome, Report, run, walks};
-use klog_search::scenario::by_name;
+use klog_search::report::{Cutoff, Outcome, Report};
 use klog_search::system::scope::Scope;
 use klog_search::text::thousands;
-use klog_search::{Checks, Files, Limits, Observer};
+use klog_search::{Limits, Observer, memory};
 use klog_terminal::parallel::threads;
 use klog_terminal::screen::{counted, listed};
-use klog_trace::property::Property::CommittedSurvives;
 use klog_verify::account::Account;
-use klog_verify::account::conclusion::{Conclusion, Violated};
 use klog_verify::paths::link::StepCode;
-use klog_verify::paths::model::ModelSide;
-use klog_verify::paths::navigator::{CachingNavigator, Navigator as _};
-use klog_verify::sweep::{self, Stage, Sweep};
-use klog_verify::{abort, epochs, in_force, vacuity};
+use klog_verify::{Answer, Listener, Options, Plan, Question, abort, counterexample, vacuity};
 use levelwise::panic_message;
 
-/// The limit of a search that looks only for a loss, where one is likely.
-const QUICK_STATES: u64 = 150_000;
-
-/// The limit of every other search.
-const MAX_STATES: u64 = 3_000_000;
+/// The limit of each search, so that a rule with a huge state space does not end the server.
+const MAX_MEMORY: u64 = 4 << 30;
 
 /// The number of verdicts that are remembered.
 const MAX_TRIALS: usize = 64;
 
+/// An answer in the words of the page.
 pub enum Verdict {
     Fails(Box<Counterexample>),
     /// Says what was searched.
     Passes(String),
+    /// A change to Kafka adds no violation, but some of Kafka's own remain. Says which.
+    KeepsGaps(String),
     /// Says why the searches show nothing either way.
     Undecided(String),
     Cancelled,
@@ -47,6 +40,8 @@ pub enum Verdict {
 
 pub struct Counterexample {
     pub scenario: String,
+    /// The protocol that was searched. It may close gaps of Kafka that would hide these steps.
+    pub rules: String,
     pub scope: Scope,
     pub path: Vec<StepCode>,
     pub account: Option<Account>,
@@ -64,126 +59,121 @@ pub struct Progress {
     pub is_cancelled: Arc<AtomicBool>,
 }
 
-/// Judges a protocol. It begins with `first_stage`, the cluster of the page, or else with the main
-/// story's.
-pub fn judge(protocol: &Protocol, first_stage: Option<Stage>, progress: &Arc<Progress>) -> Verdict {
-    let sweep =
-        Sweep { protocol: protocol.clone(), only: None, checks: Checks::Progress, symmetry: true };
-    let for_loss = Sweep { only: Some(CommittedSurvives.id()), ..sweep.clone() };
+struct Counting<'a>(&'a Arc<Progress>);
 
-    let first_stage = first_stage.or_else(|| Some(by_name(epochs::SCENARIO)?.into()));
-    let likely: Vec<Stage> = first_stage.into_iter().chain(for_loss.likely_stages()).collect();
-    // The stages keep their usual sizes. The large ones, of any two failures, are left to `check
-    // run`.
-    let mut stages = sweep.stages(&|bounds| bounds, None);
-    stages.retain(|stage| !stage.is_large());
-    progress.expected_states.store(stages.iter().map(|stage| stage.size).sum(), Relaxed);
-
-    // First look briefly for a loss where one is likely, and only then check everything.
-    let mut runs = search(&for_loss, likely, QUICK_STATES, progress);
-    if !runs.iter().any(|run| sweep::hits(run, CommittedSurvives.id())) {
-        progress.states.store(0, Relaxed);
-        runs = search(&sweep, stages, MAX_STATES, progress);
+impl Listener for Counting<'_> {
+    fn planned(&self, sizes: &[u64]) {
+        self.0.expected_states.store(sizes.iter().sum(), Relaxed);
     }
 
-    // `decisive` returns the run with the worst finding.
-    let found = sweep::decisive(&runs).and_then(|report| counterexample(protocol, report));
-    match found {
-        Some(found) => Verdict::Fails(Box::new(found)),
-        None if progress.is_cancelled.load(Relaxed) => Verdict::Cancelled,
-        None => match without_counterexample(&runs) {
-            Verdict::Passes(claim) => {
-                gap_in_pass(protocol, &runs).map_or(Verdict::Passes(claim), Verdict::Undecided)
-            }
-            verdict => verdict,
-        },
+    fn begins(&self, _: &str, _: u64) -> Observer {
+        let progress = Arc::clone(self.0);
+        let counted = AtomicU64::new(0);
+        Observer::by(move |now| {
+            let further = now.unique.saturating_sub(counted.fetch_max(now.unique, Relaxed));
+            progress.states.fetch_add(further, Relaxed);
+        })
     }
 }
 
-/// Says why searches without a violation show too little about the changes, if they do.
-fn gap_in_pass(protocol: &Protocol, runs: &[Report]) -> Option<String> {
-    let changes: Vec<_> = protocol.added().iter().map(|part| in_force::replaced_by(part)).collect();
-    let why = match in_force::unasked(&changes, runs).first() {
-        Some(rule) => format!("But no search has asked the rule `{rule}`."),
-        None => in_force::needs_full_interleaving(protocol)?,
+/// Judges the protocol of a link. A loss is first sought in the cluster of the page.
+pub fn judge(rules: &str, cluster: Option<Scope>, progress: &Arc<Progress>) -> Verdict {
+    let question = Question {
+        protocol: rules.to_owned(),
+        tries_every_scenario: true,
+        first_look: cluster,
+        ..Question::default()
     };
-    Some(format!("No violation was found. {why}"))
-}
-
-fn search(sweep: &Sweep, stages: Vec<Stage>, limit: u64, progress: &Arc<Progress>) -> Vec<Report> {
     let limits = Limits {
-        states: Some(limit),
+        memory: memory::capped(Some(MAX_MEMORY)),
         interrupted: Arc::clone(&progress.is_cancelled),
         threads: threads(None),
         ..Limits::default()
     };
 
-    let runs = sweep.run_in(stages, &limits, &mut |job, limits| {
-        let earlier = progress.states.load(Relaxed);
-        let shared = Arc::clone(progress);
-        let watch = Observer::by(move |now| shared.states.store(earlier + now.unique, Relaxed));
-
-        let report = run(job, &Limits { watch, ..limits.clone() }, &Files::default())?;
-        progress.states.store(earlier + report.unique, Relaxed);
-        Ok(report)
-    });
-    runs.expect("only files can fail")
+    let answer = || Plan::new(&question, &Options::default())?.run(&limits, &Counting(progress));
+    answer()
+        .map_or_else(|error| Verdict::Undecided(error.to_string()), |answer| Verdict::of(&answer))
 }
 
-fn counterexample(protocol: &Protocol, report: &Report) -> Option<Counterexample> {
-    let loss = report.violated().find(|row| row.id == CommittedSurvives.id());
-    let violation = loss.or_else(|| report.violated().min_by_key(|row| row.steps));
-    let row = violation.or(sweep::new_loss(report))?;
-    let actions = row.path.as_ref()?;
+impl Verdict {
+    pub fn of(answer: &Answer) -> Self {
+        if let Some(found) = answer.counterexample().and_then(Counterexample::of) {
+            return Self::Fails(Box::new(found));
+        }
 
-    let scope = report.scope();
-    let navigator =
-        CachingNavigator::new(ModelSide::of(protocol.clone(), &report.scenario, scope.clone()));
-    let path: Vec<StepCode> = actions.iter().copied().map(StepCode::of).collect();
-    let violated = (row.result == Outcome::Violated)
-        .then(|| Violated { property: row.id.to_owned(), rules: navigator.name().to_owned() });
-    let ending = Conclusion::of(&navigator, &path, violated.as_ref()).ending;
-
-    Some(Counterexample {
-        scenario: report.scenario.clone(),
-        scope,
-        path,
-        account: ending.account().cloned(),
-        violated: violated.map(|violated| violated.property),
-        property: row.id,
-    })
+        let verdict = answer.verdict();
+        match &answer.change {
+            _ if verdict == klog_verify::Verdict::Interrupted => Self::Cancelled,
+            _ if verdict == klog_verify::Verdict::Passed => Self::Passes(what_holds(&answer.runs)),
+            Some(change) if !change.keeps.is_empty() && change.untried.is_empty() => {
+                let exhausted = change.tried - change.bounded.len();
+                let tried = counted(change.tried, "scenario");
+                Self::KeepsGaps(format!(
+                    "{} Of {tried}, {exhausted} were exhausted with and without the change.",
+                    change.effects(&answer.runs).join(" ")
+                ))
+            }
+            _ => Self::Undecided(shortfall(&answer.runs)),
+        }
+    }
 }
 
-fn without_counterexample(runs: &[Report]) -> Verdict {
-    if let Some(panic) = runs.iter().rev().find_map(|run| run.panic.as_ref()) {
-        return refused(&panic.message);
+impl Counterexample {
+    fn of(found: counterexample::Counterexample<'_>) -> Option<Self> {
+        let counterexample::Counterexample { run, row } = found;
+        Some(Self {
+            scenario: run.scenario.clone(),
+            rules: klog_search::text::protocol(run),
+            scope: run.scope(),
+            path: row.path.as_ref()?.iter().copied().map(StepCode::of).collect(),
+            account: found.account(),
+            property: row.id,
+            violated: (row.result == Outcome::Violated).then(|| row.id.to_owned()),
+        })
     }
-    if let Some(run) = sweep::decisive(runs) {
-        let scenario = &run.scenario;
-        return Verdict::Undecided(format!(
-            "Nothing is lost, but in the scenario {scenario} these rules prevent what should be \
-             possible, such as a successful write. `check run` says what."
-        ));
-    }
+}
 
-    let searches = || runs.iter().filter(|run| run.scenario != walks::SCENARIO);
-    let count = counted(searches().count(), "scenario");
-    let states = thousands(searches().map(|run| run.unique).sum());
-    let unchecked = match searches().next().map(vacuity::unchecked_invariants) {
-        Some(names) if !names.is_empty() => format!(" That leaves out {}.", listed(&names)),
-        _ => String::new(),
+fn what_holds(runs: &[Report]) -> String {
+    let count = counted(runs.len(), "scenario");
+    let states = thousands(runs.iter().map(|run| run.unique).sum());
+    let unchecked = match &vacuity::unchecked_invariants(&runs[0])[..] {
+        [] => String::new(),
+        names => format!(" That leaves out {}.", listed(names)),
     };
-    let bounded = searches().filter(|run| !run.exhausted());
-    match bounded.map(|run| run.scenario.as_str()).collect::<Vec<_>>().join(", ") {
-        names if names.is_empty() => Verdict::Passes(format!(
-            "No property is violated in {count} with {states} states, all exhausted, or in random \
-             walks through larger clusters.{unchecked} `check run` also tries any two failures."
-        )),
-        names => Verdict::Undecided(format!(
-            "No violation was found in {count}, but the search of {names} was bounded. \
-             `check run` searches further."
-        )),
+    format!(
+        "No property is violated in {count} with {states} states, all exhausted, or in random \
+         walks through larger clusters.{unchecked}"
+    )
+}
+
+/// Says why searches without a counterexample are no pass.
+fn shortfall(runs: &[Report]) -> String {
+    if let Some(panic) = runs.iter().find_map(|run| run.panic.as_ref()) {
+        return panic.message.clone();
     }
+    if let Some(row) = runs.iter().flat_map(Report::violated).next() {
+        return format!("The property {} is violated. `check run` says how.", row.id);
+    }
+    if let Some(reason) = runs.iter().find_map(vacuity::vacuity) {
+        return format!("No violation was found, but that is vacuous: {reason}.");
+    }
+    if runs.iter().any(|run| run.bounded_by == Some(Cutoff::MergedSteps)) {
+        let reason = "the search drops a message on which the changed rule may act";
+        return format!(
+            "No violation was found, but {reason}. `check run --interleaving full` keeps it."
+        );
+    }
+
+    let undecided = runs
+        .iter()
+        .filter(|run| klog_verify::Verdict::of_search(run) != klog_verify::Verdict::Passed);
+    let names: Vec<&str> = undecided.map(|run| run.scenario.as_str()).collect();
+    format!(
+        "No violation was found in {}, but the search of {} was bounded. `check run` says why.",
+        counted(runs.len(), "scenario"),
+        names.join(", ")
+    )
 }
 
 fn refused(message: &str) -> Verdict {
@@ -199,12 +189,12 @@ pub struct Trial {
 
 impl Trial {
     /// Begins to [`judge`] a protocol in the background.
-    pub fn begin(protocol: Protocol, first_stage: Option<Stage>) -> Arc<Self> {
+    pub fn begin(rules: String, cluster: Option<Scope>) -> Arc<Self> {
         let trial = Arc::new(Self::default());
         let shared = Arc::clone(&trial);
         std::thread::spawn(move || {
             let verdict =
-                catch_unwind(AssertUnwindSafe(|| judge(&protocol, first_stage, &shared.progress)));
+                catch_unwind(AssertUnwindSafe(|| judge(&rules, cluster, &shared.progress)));
             let verdict = verdict.unwrap_or_else(|panic| refused(&panic_message(panic.as_ref())));
             let _ = shared.verdict.set(verdict);
         });
@@ -276,7 +266,11 @@ fn release(cases: &mut Vec<Case>, tab: &str) {
 
 #[cfg(test)]
 mod tests {
-    use klog_search::report::Job;
+    use klog_model::Protocol;
+    use klog_search::report::{Job, run};
+    use klog_search::scenario::by_name;
+    use klog_search::{Checks, Files};
+    use klog_verify::verdict::Criterion;
 
     use super::*;
 
@@ -303,14 +297,15 @@ mod tests {
         let bounds = by_name("fast-failover").expect("a scenario").bounds;
         let job = Job::new("fast-failover", Protocol::plain(), bounds).asked(Checks::Safety);
         // The first two searches are exhausted, and the third stops after ten states.
-        let runs = [MAX_STATES, MAX_STATES, 10].map(|states| {
+        let runs = [u64::MAX, u64::MAX, 10].map(|states| {
             let limits = Limits { states: Some(states), ..Limits::default() };
             run(&job, &limits, &Files::default()).expect("it starts")
         });
 
-        let Verdict::Passes(exhausted) = without_counterexample(&runs[..2]) else { panic!() };
+        let verdict = |runs: &[Report]| Verdict::of(&Answer::of(Criterion::Sweep, runs.to_vec()));
+        let Verdict::Passes(exhausted) = verdict(&runs[..2]) else { panic!() };
         assert!(exhausted.contains("in 2 scenarios"), "{exhausted}");
-        let Verdict::Undecided(bounded) = without_counterexample(&runs) else { panic!() };
+        let Verdict::Undecided(bounded) = verdict(&runs) else { panic!() };
         assert!(bounded.contains("the search of fast-failover was bounded"), "{bounded}");
     }
 }

@@ -7,6 +7,8 @@
 //!
 //! The *old* side is Kafka without the change, and the *new* side has it.
 
+use std::collections::BTreeSet;
+
 use klog_model::fault::Fault;
 use klog_model::{KAFKA, Protocol};
 use klog_search::report::walks::{self, is_fruitless};
@@ -22,7 +24,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::account::blame::Blame;
-use crate::account::cause::gap;
+use crate::account::cause::{gap, gap_title};
 use crate::rule::forms::Form;
 use crate::rule::{IMPLIED, Line};
 use crate::sweep::{Search, Stage, Sweep, ends_sweep, hits, replays};
@@ -74,6 +76,30 @@ impl Change {
         is_changed && !seeks_witness && stages.iter().any(is_compared)
     }
 
+    /// Says which of Kafka's gaps the change removes, and which it keeps.
+    pub fn effects(&self, runs: &[Report]) -> [String; 2] {
+        let kept: BTreeSet<&str> = self.keeps.iter().flat_map(causes_of).collect();
+
+        // A counterexample that needs two gaps disappears with either. Name the one that is gone.
+        let removed_causes = |finding: &Finding| {
+            let (stay, gone): (Vec<_>, Vec<_>) =
+                causes_of(finding).into_iter().partition(|cause| kept.contains(cause));
+            if gone.is_empty() { stay } else { gone }
+        };
+        let removed: BTreeSet<&str> = self.removes.iter().flat_map(removed_causes).collect();
+
+        let describe_removal = |cause: &&str| {
+            let first = self.removes.iter().find(|finding| removed_causes(finding).contains(cause));
+            let scenario = &runs[first.expect("it was removed").run].scenario;
+            let extent = if kept.contains(cause) { " (but not everywhere)" } else { "" };
+            format!("{} in {scenario}{extent}", gap_title(cause))
+        };
+        [
+            format!("It removes: {}.", or_nothing(removed.iter().map(describe_removal))),
+            format!("It keeps: {}.", or_nothing(kept.iter().copied().map(gap_title))),
+        ]
+    }
+
     /// The addition to show: a lost record, or else another invariant, or else the first.
     pub fn worst(&self) -> Option<&Finding> {
         self.adds.iter().min_by_key(|finding| {
@@ -81,6 +107,15 @@ impl Change {
             (finding.property != CommittedSurvives.id(), kind != Some(Kind::Always))
         })
     }
+}
+
+/// The gaps behind a finding, or else its property.
+fn causes_of(finding: &Finding) -> Vec<&'static str> {
+    if finding.gaps.is_empty() { vec![finding.property] } else { finding.gaps.clone() }
+}
+
+fn or_nothing(items: impl Iterator<Item = String>) -> String {
+    items.reduce(|list, item| format!("{list}, {item}")).unwrap_or_else(|| "nothing".into())
 }
 
 /// Compares stage after stage, until the change adds the loss of a committed record. Also returns

@@ -57,9 +57,6 @@ const STATES_BEFORE_WALKS: u64 = 1_000_000;
 /// The number of walks, which take about a sixth of the time of a sweep that passes.
 const WALKS: u64 = 30_000;
 
-/// The number of walks among the [likely stages](Sweep::likely_stages). No search follows so few.
-const FEW_WALKS: u64 = 3_000;
-
 /// The rules whose example fails only in another scenario than those of their faults.
 const CATCHING_THE_EXAMPLE: [(&str, &str); 4] = [
     ("completion_error", "min-isr"),
@@ -212,26 +209,12 @@ impl Sweep {
             total < STATES_BEFORE_WALKS && !stage.is_large()
         });
         let position = early.count().max(1);
-        if let Some(walks) = self.walks_stage(resize, wrong_disks, WALKS)
+        if let Some(walks) = self.walks_stage(resize, wrong_disks)
             && !stages.is_empty()
         {
             stages.insert(position, walks);
         }
         stages
-    }
-
-    /// Returns the stages that find most losses within a second: the default scenario, those that
-    /// catch the known faults of the changed rules, and the walks.
-    pub fn likely_stages(&self) -> Vec<Stage> {
-        let catching = self.catching();
-        let mut scenarios = self.scenarios();
-        scenarios.retain(|scenario| {
-            scenario.name == DEFAULT_SCENARIO
-                || catching.iter().any(|run| run.scenario == scenario.name)
-        });
-
-        let walks = self.walks_stage(&|bounds| bounds, None, FEW_WALKS);
-        scenarios.into_iter().map(Stage::from).chain(walks).collect()
     }
 
     /// Moves the scenarios in which the change makes a difference before the others.
@@ -249,12 +232,7 @@ impl Sweep {
     }
 
     /// Walks look for violations, and not for witnesses.
-    fn walks_stage(
-        &self,
-        resize: &Resize<'_>,
-        wrong_disks: Option<u8>,
-        count: u64,
-    ) -> Option<Stage> {
+    fn walks_stage(&self, resize: &Resize<'_>, wrong_disks: Option<u8>) -> Option<Stage> {
         let goal = self.only.and_then(Goal::of);
         let is_witness = goal.map(Goal::row).is_some_and(|(_, kind)| kind == Kind::Witness);
         if is_witness || !goal.is_none_or(can_reach) {
@@ -282,9 +260,9 @@ impl Sweep {
         let aim = Aim { exposing, ..aim };
         // The searches from the initial state seldom reach a 3, and never a large case.
         let count = match aim.cases.iter().max_by_key(|case| case.size) {
-            Some(case) if case.is_large() => 8 * count,
-            Some(case) if case.size > 2 => 4 * count,
-            _ => count,
+            Some(case) if case.is_large() => 8 * WALKS,
+            Some(case) if case.size > 2 => 4 * WALKS,
+            _ => WALKS,
         };
         let walks = Walks {
             protocol: self.protocol.clone(),
@@ -691,7 +669,7 @@ mod tests {
     fn the_scenarios_of_known_faults_take_no_size_from_the_walks() {
         let sizes = |protocol| {
             let sweep = Sweep { protocol, only: None, checks: Checks::Safety, symmetry: true };
-            let walks = sweep.walks_stage(&|bounds| bounds, None, 1).unwrap().walks.unwrap();
+            let walks = sweep.walks_stage(&|bounds| bounds, None).unwrap().walks.unwrap();
             let size = |scope: &Scope| (scope.bounds.brokers, scope.bounds.min_isr);
             walks.scopes[..30].iter().map(size).collect::<BTreeSet<_>>()
         };

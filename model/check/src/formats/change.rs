@@ -7,7 +7,6 @@ use klog_search::report::Report;
 use klog_search::text::{self, counted};
 use klog_terminal::screen::{paragraphs, wrap};
 use klog_verify::Answer;
-use klog_verify::account::cause::gap_title;
 use klog_verify::change::{Change, Finding};
 use klog_verify::counterexample::Counterexample;
 
@@ -58,25 +57,8 @@ pub fn summary(change: &Change, answer: &Answer, verbose: bool) -> Vec<String> {
     let vacuous = runs.iter().find(|run| !run.unreached.is_empty());
     sentences.extend(vacuous.map(|run| format!("In {}: {}", run.scenario, shortfall(run))));
 
-    let kept: BTreeSet<&str> = change.keeps.iter().flat_map(causes_of).collect();
-    // A counterexample that needs two gaps disappears with either. Name the one that is gone.
-    let removed_causes = |finding: &Finding| {
-        let (stay, gone): (Vec<_>, Vec<_>) =
-            causes_of(finding).into_iter().partition(|cause| kept.contains(cause));
-        if gone.is_empty() { stay } else { gone }
-    };
-    // `removes` has the violations that only the unchanged rules have, and `keeps` those of both.
-    let removed: BTreeSet<&str> = change.removes.iter().flat_map(removed_causes).collect();
-    let describe_removal = |cause: &&str| {
-        let first = change.removes.iter().find(|finding| removed_causes(finding).contains(cause));
-        let scenario = &runs[first.expect("it was removed").run].scenario;
-        let extent = if kept.contains(cause) { " (but not everywhere)" } else { "" };
-        format!("{} in {scenario}{extent}", gap_title(cause))
-    };
-
-    sentences.push(format!("It removes: {}.", or_nothing(removed.iter().map(describe_removal))));
-    sentences.push(format!("It keeps: {}.", or_nothing(kept.iter().copied().map(gap_title))));
-    if !kept.is_empty() && change.adds.is_empty() {
+    sentences.extend(change.effects(runs));
+    if !change.keeps.is_empty() && change.adds.is_empty() {
         sentences.push("Those still fail the run; docs/findings.md describes the gaps.".into());
     }
 
@@ -115,14 +97,5 @@ fn properties(findings: &[Finding], runs: &[Report]) -> Option<String> {
         let with = if gaps.is_empty() { "" } else { ", together with " };
         format!("{property} (in {}{with}{})", runs[*run].scenario, gaps.join(" and "))
     });
-    (!findings.is_empty()).then(|| or_nothing(phrases))
-}
-
-/// The gaps behind a finding, or else its property.
-fn causes_of(finding: &Finding) -> Vec<&'static str> {
-    if finding.gaps.is_empty() { vec![finding.property] } else { finding.gaps.clone() }
-}
-
-fn or_nothing(items: impl Iterator<Item = String>) -> String {
-    items.reduce(|list, item| format!("{list}, {item}")).unwrap_or_else(|| "nothing".into())
+    phrases.reduce(|list, phrase| format!("{list}, {phrase}"))
 }

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use klog_check::formats::Format;
 use klog_explorer::verdict::{Verdict, judge};
 use klog_search::report::{self, Report, WalkFigures};
 use klog_search::{Checks, Files, Limits};
 use klog_support::{exit, run, sized, unwrapped};
 use klog_verify::rule::forms::Form;
 use klog_verify::sweep::{DEFAULT_SCENARIO, Stage, Sweep, hits};
-use klog_verify::{names, vacuity};
+use klog_verify::{Question, names, vacuity, verify};
 
 const BEYOND_REACH: &str = "truncation_on_following: if leo > 4000 then hw else leo";
 
@@ -220,19 +221,22 @@ fn a_correct_rule_is_neither_violated_nor_vacuous() {
 #[test]
 #[ignore = "slow"]
 fn a_change_that_never_acts_passes_neither_in_check_run_nor_in_the_explorer() {
-    let ran = run("check", &["run", "--rule", BEYOND_REACH, "--property", "hw-in-log"]);
-    let out = unwrapped(&ran.out);
-    assert_eq!(ran.code, Some(exit::VACUOUS), "{out}");
-    assert!(out.contains("VACUOUS: `truncation_on_following` gives another answer"), "{out}");
-    assert!(out.contains("for leo = 4001, hw = 0"), "{out}");
+    let rules = vec![BEYOND_REACH.into()];
+    let question = Question { rules, property: Some("hw-in-log".into()), ..Question::default() };
+    let answer = verify(&question).unwrap();
+    assert_eq!(i32::from(answer.verdict().exit()), exit::VACUOUS);
 
-    let protocol = names::protocol(&format!("klog+({BEYOND_REACH})")).unwrap();
-    assert!(matches!(judge(&protocol, None, &Arc::default()), Verdict::Undecided(_)));
+    let printed = unwrapped(&Format::by_name("human").unwrap().write(&answer, false));
+    let Verdict::Undecided(shown) = Verdict::of(&answer) else { panic!("the page decides") };
+    assert!(printed.contains("VACUOUS: `truncation_on_following` gives another"), "{printed}");
+    for text in [printed, shown] {
+        assert!(text.contains("for leo = 4001, hw = 0"), "{text}");
+    }
 }
 
 #[test]
 #[ignore = "slow"]
 fn the_explorer_finds_a_loss_above_a_threshold() {
-    let protocol = names::protocol("klog+(truncation_on_following: min(leo, hw + 3))").unwrap();
-    assert!(matches!(judge(&protocol, None, &Arc::default()), Verdict::Fails(_)));
+    let rules = "klog+(truncation_on_following: min(leo, hw + 3))";
+    assert!(matches!(judge(rules, None, &Arc::default()), Verdict::Fails(_)));
 }

@@ -38,18 +38,17 @@ pub fn placeholder(page: &PageState) -> Markup {
 }
 
 /// Renders a verdict or, if there is none yet, how far its searches have come.
-pub fn judged(
-    rules: &str,
-    address: &str,
-    verdict: Option<&Verdict>,
-    progress: &Progress,
-) -> Markup {
+pub fn judged(address: &str, verdict: Option<&Verdict>, progress: &Progress) -> Markup {
     let (class, content) = match verdict {
         None => ("running", running(progress)),
-        Some(Verdict::Fails(found)) => ("fails", fails(rules, found)),
+        Some(Verdict::Fails(found)) => ("fails", fails(found)),
         Some(Verdict::Passes(searched)) => {
             ("passes", html! { h2.good { "✓ These rules pass" } p { (with_code(searched)) } })
         }
+        Some(Verdict::KeepsGaps(effects)) => (
+            "undecided",
+            html! { h2 { "Your change adds no violation to Kafka's own" } p { (with_code(effects)) } },
+        ),
         Some(Verdict::Undecided(why)) => {
             ("undecided", html! { h2 { "These rules do not pass" } p { (with_code(why)) } })
         }
@@ -72,14 +71,14 @@ fn running(progress: &Progress) -> Markup {
         h2 { "Trying every other order of events…" }
         progress value=(states) max=(most) aria-label="states" {}
         p aria-live="off" {
-            "No loss in " (thousands(states)) " states so far. A pass takes about a minute. "
+            "No loss in " (thousands(states)) " states so far. A pass takes a minute or two. "
             button type="button" data-search="cancel" { "Cancel" }
         }
     }
 }
 
-fn fails(rules: &str, found: &Counterexample) -> Markup {
-    let Counterexample { scenario, scope, path, account, property, violated } = found;
+fn fails(found: &Counterexample) -> Markup {
+    let Counterexample { scenario, rules, scope, path, account, property, violated } = found;
     let address = address_of_path(scenario, rules, scope.clone(), path, violated.as_deref());
 
     html! {

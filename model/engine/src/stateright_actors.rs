@@ -20,8 +20,8 @@ use stateright::actor::{
 use crate::model_space::{ModelSpace, goal, is_hit};
 use crate::space::Goal;
 use crate::system::{
-    Actors, Decomposable, Effect, LocalUpdate, MessageRef, Reaction, RowView, Start, State, Step,
-    StepOutcome, Stimulus, System,
+    Actors, Effect, LocalUpdate, MessageRef, Reaction, RowView, Start, State, Step, StepOutcome,
+    Stimulus, System,
 };
 use mirror::StateMirror;
 
@@ -108,6 +108,48 @@ where
     C: Sync,
     H: Clone + Debug + Hash + PartialEq + Send + Sync,
 {
+    /// Offers to lose or to deliver each message that heads its queue.
+    fn choices_of_messages(&self, state: &State<'_, Self>, each: &mut impl FnMut(Choice)) {
+        let mut queue = None;
+        for (at, message_ref) in (0..).zip(state.in_flight()) {
+            // Equal unordered messages have the same key too, and count once.
+            let is_head = queue.replace(message_ref.key()) != Some(message_ref.key());
+            let (true, NetworkEntry::Sent(envelope)) = (is_head, message_ref.message()) else {
+                continue;
+            };
+
+            if self.model.lossy_network == LossyNetwork::Yes {
+                each(Choice::Drop(at));
+            }
+            let to = usize::from(envelope.dst);
+            if to < state.actors() && !state.local(to).crashed {
+                each(Choice::Deliver(at, to as u16));
+            }
+        }
+    }
+
+    /// Offers each actor's timeouts, its crash or recovery, and its random choices.
+    fn choices_of_actors(&self, state: &State<'_, Self>, each: &mut impl FnMut(Choice)) {
+        let locals = || (0..state.actors()).map(|actor| state.local(actor));
+        let may_crash = locals().filter(|local| local.crashed).count() < self.model.max_crashes;
+
+        for (actor, local) in (0..).zip(locals()) {
+            for timer in 0..local.timers.len() as u16 {
+                each(Choice::Timeout(actor, timer));
+            }
+            if local.crashed {
+                each(Choice::Recover(actor));
+            } else if may_crash {
+                each(Choice::Crash(actor));
+            }
+            for (key, choices) in (0..).zip(local.random.values()) {
+                for random in 0..choices.len() as u16 {
+                    each(Choice::Random(actor, key, random));
+                }
+            }
+        }
+    }
+
     /// Puts the messages of a reaction in flight, and records them in the history.
     fn apply_effects(&self, step: &mut Step<'_, '_, Self>, reaction: Reaction) {
         for n in reaction.effects() {
@@ -329,7 +371,8 @@ where
     }
 
     fn choices(&self, state: &State<'_, Self>, each: &mut impl FnMut(Choice)) {
-        self.all(state, each);
+        self.choices_of_messages(state, each);
+        self.choices_of_actors(state, each);
     }
 
     fn take(&self, step: &mut Step<'_, '_, Self>, choice: Choice) -> StepOutcome {
@@ -352,12 +395,6 @@ where
                 })
             }
         }
-    }
-
-    /// Opts in to memoizing whole transitions, except in two cases. On a duplicating network, the
-    /// effect of a send depends on what is in flight. A boundary check may read the whole state.
-    fn apart(&self) -> Option<&dyn Decomposable<Self>> {
-        (!self.duplicating && self.boundary != Boundary::Checked).then_some(self)
     }
 
     fn action(&self, state: &State<'_, Self>, choice: Choice) -> Self::Action {
@@ -417,71 +454,6 @@ where
     fn judge(&self, mirrors: &mut Mirrors<A, H>, state: &State<'_, Self>, open: u64) -> u64 {
         let Mirrors { visited, row, .. } = mirrors;
         self.hits(visited, &state.view(row), open)
-    }
-}
-
-/// The weight limit of a choice that is enabled no matter how many actors have crashed.
-const ALWAYS: u32 = u32::MAX;
-
-impl<A, C, H> Decomposable<Self> for Stateright<A, C, H>
-where
-    A: Actor + Sync,
-    A::Msg: Ord + Send + Sync,
-    A::Timer: Ord + Send + Sync,
-    A::State: Send + Sync,
-    A::Storage: Send + Sync,
-    A::Random: Send + Sync,
-    C: Sync,
-    H: Clone + Debug + Hash + PartialEq + Send + Sync,
-{
-    fn of_message(
-        &self,
-        at: usize,
-        entry: &NetworkEntry<A::Msg>,
-        each: &mut dyn FnMut(Choice, Option<usize>),
-    ) {
-        let NetworkEntry::Sent(envelope) = entry else { return };
-        if self.model.lossy_network == LossyNetwork::Yes {
-            each(Choice::Drop(at as u16), None);
-        }
-        let to = usize::from(envelope.dst);
-        if to < self.model.actors.len() {
-            each(Choice::Deliver(at as u16, to as u16), Some(to));
-        }
-    }
-
-    /// A crashed actor receives nothing.
-    fn hears(&self, local: &Local<A>) -> bool {
-        !local.crashed
-    }
-
-    /// A crash is enabled while fewer than `max_crashes` actors are down.
-    fn of_actor(&self, actor: usize, local: &Local<A>, each: &mut dyn FnMut(Choice, u32)) {
-        let n = actor as u16;
-        for timer in 0..local.timers.len() as u16 {
-            each(Choice::Timeout(n, timer), ALWAYS);
-        }
-        if local.crashed {
-            each(Choice::Recover(n), ALWAYS);
-        } else {
-            let max_crashes = u32::try_from(self.model.max_crashes).unwrap_or(u32::MAX);
-            each(Choice::Crash(n), max_crashes);
-        }
-        for (key, choices) in (0..).zip(local.random.values()) {
-            for random in 0..choices.len() as u16 {
-                each(Choice::Random(n, key, random), ALWAYS);
-            }
-        }
-    }
-
-    /// A crashed actor counts as 1, so that the sum over all actors can be compared with
-    /// `max_crashes`.
-    fn weight(&self, local: &Local<A>) -> u32 {
-        u32::from(local.crashed)
-    }
-
-    fn judge(&self, mirrors: &mut Mirrors<A, H>, view: &RowView<'_, Self>, open: u64) -> u64 {
-        self.hits(&mut mirrors.visited, view, open)
     }
 }
 

@@ -8,8 +8,7 @@
 //!
 //! [`Actors`] turns a [`System`] into a [`Space`] that the search can explore. Sets of goals are
 //! bit masks, and a goal is *open* while the search still needs it evaluated. A system can opt in
-//! to one of two faster kinds of visit, which memoize whole steps: [`System::apart`] and
-//! [`System::has_footprints`].
+//! to a faster kind of visit, which memoizes whole steps: see [`System::has_footprints`].
 
 mod cache;
 mod footprints;
@@ -17,7 +16,6 @@ mod memo;
 mod shared;
 mod state;
 mod step;
-mod transitions;
 
 use std::cell::OnceCell;
 use std::hash::Hash;
@@ -27,7 +25,6 @@ use std::sync::{Arc, Mutex, Weak};
 use crate::space::{Goal, MemoStats, Sink, Space};
 use memo::{SharedMemo, StepMemo, Tools};
 use step::MemoTables;
-use transitions::{Expander, Visit};
 
 pub use footprints::{CanonicalForm, Component, Footprint, Summary};
 pub use state::{MessageRef, RowView, State, Store};
@@ -83,15 +80,9 @@ pub trait System: Sync + Sized {
     /// Applies a choice to `step.state`.
     fn take(&self, step: &mut Step<'_, '_, Self>, choice: Self::Choice) -> StepOutcome;
 
-    /// Opts in to the faster expansion of a [`Decomposable`] system. [`Self::choices`] must then
-    /// match [`Decomposable::all`], including the order.
-    fn apart(&self) -> Option<&dyn Decomposable<Self>> {
-        None
-    }
-
     /// Opts in to memoizing whole steps by their [`Footprint`]. This applies only to a system that
-    /// has at most 8 actors and is not decomposable. [`Self::judge`] must then read only the actors
-    /// and the world. A step that leaves the state unchanged is reported as a no-op.
+    /// has at most 8 actors. [`Self::judge`] must then read only the actors and the world. A step
+    /// that leaves the state unchanged is reported as a no-op.
     fn has_footprints(&self) -> bool {
         false
     }
@@ -206,8 +197,7 @@ pub trait System: Sync + Sized {
         Vec::new()
     }
 
-    /// Reports the guards that rejected something in a step. Not called for a [`Decomposable`]
-    /// system.
+    /// Reports the guards that rejected something in a step.
     fn refusals(&self, step: &Step<'_, '_, Self>, each: &mut impl FnMut(usize)) {
         let _ = (step, each);
     }
@@ -276,68 +266,6 @@ pub enum StepOutcome {
     Stays,
 }
 
-/// A system in which each choice is enabled by a single message or a single actor's state, so that
-/// whole transitions can be memoized.
-///
-/// A choice may let one actor react, then remove the message, then send the reaction's messages,
-/// and change the world through [`Step::change_world`]. Each of these must depend only on the
-/// actor's state and the message. A choice that does more is detected on first use, and executed
-/// every time.
-///
-/// Every state must be within the bounds, no goal is evaluated on steps, and there are at most 256
-/// kinds of choice.
-pub trait Decomposable<S: System> {
-    /// Enumerates the choices for the message at index `at`, which heads its queue. Each choice
-    /// comes with its receiver, if any. There may be at most one choice per receiver, and one
-    /// without a receiver. The choices must depend only on the message.
-    fn of_message(
-        &self,
-        at: usize,
-        message: &S::Message,
-        each: &mut dyn FnMut(S::Choice, Option<usize>),
-    );
-
-    /// Whether an actor in this state can receive messages.
-    fn hears(&self, local: &S::Local) -> bool;
-
-    /// Enumerates the choices of an actor in this state, each with a weight limit. A choice is
-    /// enabled while the total [`Self::weight`] of all actors is below that choice's limit.
-    fn of_actor(&self, actor: usize, local: &S::Local, each: &mut dyn FnMut(S::Choice, u32));
-
-    /// A local state's share of a global budget, such as 1 for a crashed actor.
-    fn weight(&self, local: &S::Local) -> u32;
-
-    /// Evaluates the goals in the bit mask `open` on a state, and returns those that it hits.
-    fn judge(&self, scratch: &mut S::Scratch, view: &RowView<'_, S>, open: u64) -> u64;
-
-    /// Enumerates all enabled choices: those of the messages, then those of each actor.
-    fn all(&self, state: &State<'_, S>, each: &mut dyn FnMut(S::Choice)) {
-        let mut queue = None;
-        for (at, message_ref) in state.in_flight().iter().enumerate() {
-            // Skip a message that is not the head of its queue, or that repeats an unordered
-            // message.
-            if queue.replace(message_ref.key()) == Some(message_ref.key()) {
-                continue;
-            }
-            self.of_message(at, message_ref.message(), &mut |choice, actor| {
-                if actor.is_none_or(|actor| self.hears(state.local(actor))) {
-                    each(choice);
-                }
-            });
-        }
-
-        let locals = || (0..state.actors()).map(|actor| state.local(actor));
-        let weight: u32 = locals().map(|local| self.weight(local)).sum();
-        for (actor, local) in locals().enumerate() {
-            self.of_actor(actor, local, &mut |choice, weight_limit| {
-                if weight < weight_limit {
-                    each(choice);
-                }
-            });
-        }
-    }
-}
-
 /// The space of a system.
 #[derive(Debug)]
 pub struct Actors<S: System> {
@@ -352,7 +280,6 @@ pub struct Actors<S: System> {
 /// Per-thread state of [`Actors`]: memoization tables and buffers.
 pub struct Worker<S: System> {
     memos: MemoTables<S>,
-    expander: Expander,
     steps: Option<Box<StepMemo<S>>>,
     scratch: S::Scratch,
     choices: Vec<S::Choice>,
@@ -451,7 +378,6 @@ impl<S: System> Space for Actors<S> {
     fn worker(&self) -> Worker<S> {
         Worker {
             memos: MemoTables::new(self.system.actors()),
-            expander: Expander::new(self.system.actors()),
             steps: None,
             scratch: self.system.scratch(),
             choices: Vec::new(),
@@ -484,21 +410,12 @@ impl<S: System> Space for Actors<S> {
     }
 
     fn visit(&self, worker: &mut Worker<S>, row: &[u32], sink: &mut impl Sink<S::Action>) {
-        let Worker { memos, expander, steps, scratch, choices, row: successor_row } = worker;
+        let Worker { memos, steps, scratch, choices, row: successor_row } = worker;
         let system = &self.system;
         let store = &self.store;
 
-        // There are two faster ways, which give the same successors from cached steps. The first is
-        // for a system in which each choice depends on only one message or one actor.
-        if let Some(decomposable) = system.apart() {
-            return expander.visit(
-                &mut Visit { system, decomposable, store, row, memos },
-                scratch,
-                sink,
-            );
-        }
-        // The second is for a system that declares what each choice reads. A state `fits` unless it
-        // has too many actors or messages for that cache's bit masks.
+        // A system that declares what each choice reads gets its successors from cached steps. A
+        // state `fits` unless it has too many actors or messages for that cache's bit masks.
         let visit = memo::Visit { system, store, row, state: OnceCell::new() };
         if system.has_footprints() && visit.fits() {
             let steps = steps.get_or_insert_with(|| self.step_memo());
@@ -569,7 +486,7 @@ impl<S: System> Space for Actors<S> {
 
     fn memo(&self, worker: &Worker<S>) -> MemoStats {
         let steps = worker.steps.as_ref().map_or_default(|steps| steps.stats());
-        worker.memos.stats().plus(worker.expander.stats()).plus(steps)
+        worker.memos.stats().plus(steps)
     }
 }
 

@@ -11,7 +11,6 @@ use std::hash::{Hash, Hasher};
 
 use smallvec::SmallVec;
 
-use super::transitions::ComponentCache;
 use super::{Start, System};
 use crate::fingerprint::mix;
 use crate::intern::{Entry, Interner};
@@ -206,7 +205,7 @@ impl<'a, S: System> State<'a, S> {
     {
         self.write(row);
         let first = self.locals.len() + 1 + self.words.len();
-        RowView { store: self.store, row, first, components: None }
+        RowView { store: self.store, row, first }
     }
 
     /// The row of this state.
@@ -244,19 +243,6 @@ impl<'a, S: System> State<'a, S> {
     #[inline]
     pub(super) fn world_fingerprint(&self) -> u64 {
         self.world.mark
-    }
-
-    /// Returns how much the sum of the components' hashes changes if the actor's state is replaced
-    /// by the state with this interned number.
-    pub(super) fn sum_with_local(&self, actor: usize, number: u32) -> u64 {
-        let old = self.locals[actor].mark;
-        let new = self.store.locals[actor].get(number).mark;
-        new.wrapping_sub(old)
-    }
-
-    #[inline]
-    pub(super) fn message_ref(&self, number: u32) -> MessageRef<'a, S::Message> {
-        self.store.message_ref(number)
     }
 
     /// Hashes the message at this index together with its position in its queue.
@@ -441,8 +427,6 @@ pub struct RowView<'w, S: System> {
     pub(super) row: &'w [u32],
     /// Where the messages begin in the row.
     pub(super) first: usize,
-    /// The thread's cache, if it has all components of this state.
-    pub(super) components: Option<&'w ComponentCache>,
 }
 
 impl<'w, S: System> RowView<'w, S> {
@@ -480,14 +464,10 @@ impl<'w, S: System> RowView<'w, S> {
         self.store.message_ref(number)
     }
 
-    /// Returns the [`MessageRef::key`] of a message. The message must be in flight in this state,
-    /// or in a state that was visited earlier.
+    /// Returns the [`MessageRef::key`] of a message.
     #[inline]
     pub fn key(&self, number: u32) -> u64 {
-        match self.components {
-            Some(components) => components.key(number),
-            None => self.message_ref(number).key(),
-        }
+        self.message_ref(number).key()
     }
 }
 

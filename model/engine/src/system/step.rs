@@ -7,7 +7,6 @@ use std::hash::{BuildHasherDefault, Hasher};
 
 use hashbrown::HashMap;
 
-use super::transitions::StepRecord;
 use super::{LocalUpdate, MessageRef, State, System};
 use crate::fingerprint::mix;
 use crate::space::MemoStats;
@@ -143,12 +142,6 @@ impl<S: System> MemoTables<S> {
     pub fn stats(&self) -> MemoStats {
         self.stats
     }
-
-    /// Applies the memoized changes with these keys to the shared state `world`, and returns the
-    /// interned number of the result. Returns `None` if one of the changes is not memoized.
-    pub fn world_after(&self, world: u32, keys: &[u64]) -> Option<u32> {
-        keys.iter().try_fold(world, |world, key| self.worlds.get(&(world, *key)).copied())
-    }
 }
 
 /// A step under construction, on which [`System::take`] operates.
@@ -161,8 +154,6 @@ pub struct Step<'b, 'a, S: System> {
     pub state: &'b mut State<'a, S>,
     /// The observable output of the step.
     pub told: S::Told,
-    /// The step's operations, if they are being recorded for memoization.
-    pub(super) record: Option<Box<StepRecord>>,
     /// The cause that the step has passed to [`Self::widen`].
     pub(super) widened: Option<u64>,
     /// Whether the step called [`Self::defer_discards`], or `None` if the step is not memoized by
@@ -189,7 +180,6 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
             before,
             state,
             told: S::Told::default(),
-            record: None,
             widened: None,
             discards: None,
         }
@@ -218,14 +208,6 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
         let Some(discards) = &mut self.discards else { return false };
         *discards = true;
         true
-    }
-
-    /// Adds an operation to the step's record, if the step is being recorded.
-    #[inline]
-    fn note(&mut self, note: impl FnOnce(&mut StepRecord)) {
-        if let Some(record) = &mut self.record {
-            note(record);
-        }
     }
 
     /// Delivers a message to an actor and updates its state. The caller applies the effects.
@@ -281,7 +263,6 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
 
     fn apply(&mut self, actor: usize, reaction: Reaction) -> Reaction {
         if let Some(local) = reaction.local {
-            self.note(|record| record.set_local(actor, local));
             self.state.set_local(actor, local);
         }
         reaction
@@ -347,7 +328,6 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
 
     /// Puts a message at the end of its queue.
     pub fn send(&mut self, number: u32) {
-        self.note(|record| record.sends.push(number));
         self.state.send(number);
     }
 
@@ -374,32 +354,27 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
 
     /// Removes the in-flight message at this index.
     pub fn remove(&mut self, at: usize) -> MessageRef<'a, S::Message> {
-        self.note(|record| record.remove(at));
         self.state.remove(at)
     }
 
     /// Drops the in-flight messages that do not satisfy `keep`.
     pub fn retain(&mut self, keep: impl FnMut(MessageRef<'a, S::Message>) -> bool) {
-        self.note(|record| record.uncacheable = true);
         self.state.retain(keep);
     }
 
     /// Sets the n-th plain integer of the state; see [`System::words`].
     pub fn set_word(&mut self, n: usize, word: u32) {
-        self.note(|record| record.uncacheable = true);
         self.state.set_word(n, word);
     }
 
     /// Replaces the whole state, without memoization.
     pub fn assign(&mut self, parts: super::Start<S>) {
-        self.note(|record| record.uncacheable = true);
         *self.state = State::from_components(self.system, self.state.store(), parts);
         self.state.changed = true;
     }
 
     /// Replaces the world, without memoization.
     pub fn set_world(&mut self, world: S::World) {
-        self.note(|record| record.uncacheable = true);
         let number = self.state.store().worlds.intern(world);
         self.state.set_world(number);
     }
@@ -407,9 +382,6 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
     /// Applies `change` to the world. If `change` returns `None`, the world stays the same. The
     /// result is memoized by the world and `key`, so different changes need different keys.
     pub fn change_world(&mut self, key: u64, change: impl FnOnce(&S::World) -> Option<S::World>) {
-        // If the whole step is being cached, it notes only the key, and so can later be applied to
-        // any world for which this change is memoized.
-        self.note(|record| record.worlds.push(key));
         let store = self.state.store();
         let before = self.state.world_number();
         let memo = self.memos.worlds.entry((before, key));

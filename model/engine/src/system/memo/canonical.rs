@@ -106,7 +106,7 @@ impl<S: System> StepMemo<S> {
             return None;
         }
 
-        let state = RowView { store: visit.store, row: &self.row, first, components: None };
+        let state = RowView { store: visit.store, row: &self.row, first };
         let mut dropped = visit.system.dropped(&state);
         if dropped == 0 {
             return None;

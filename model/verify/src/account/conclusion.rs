@@ -12,6 +12,7 @@ use super::cause::{gap, violation_after};
 use super::{Account, of_incidents, of_invariant, of_reason, of_stall, of_violation};
 use crate::paths::link::StepCode;
 use crate::paths::navigator::{Navigator, Position, Violation};
+use crate::paths::stall::Settling;
 
 /// What a search has found a path to violate. The steps alone do not tell that for a stall, a
 /// user's invariant, or a property that is checked on request.
@@ -158,17 +159,20 @@ impl Replay<'_> {
 
     /// Describes a stall for which no search has vouched, such as one after further steps.
     fn stall(&self) -> Option<Conclusion> {
-        if !self.navigator.is_stalled(self.path) {
-            return None;
-        }
-
-        // After some failures, the protocol does not promise to recover.
         let Scene { view, history, .. } = &self.end.scene;
-        if Progress::CanSettle.is_done(view) {
-            let but = "But the replicas cannot get back in sync by themselves.";
-            return Some(Ending::Open(format!("{} {but}", history.outcome())).into());
+        let open = |but| Some(Ending::Open(format!("{} But {but}.", history.outcome())).into());
+
+        match self.navigator.settling(self.path) {
+            Settling::Possible => None,
+            Settling::Unknown => {
+                open("the search for a way to get the replicas back in sync gave up")
+            }
+            // After some failures, the protocol does not promise to recover.
+            Settling::Impossible if Progress::CanSettle.is_done(view) => {
+                open("the replicas cannot get back in sync by themselves")
+            }
+            Settling::Impossible => Some(self.stalled(Progress::CanSettle)),
         }
-        Some(self.stalled(Progress::CanSettle))
     }
 
     fn stalled(&self, progress: Progress) -> Conclusion {

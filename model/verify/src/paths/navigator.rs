@@ -22,9 +22,8 @@ use klog_trace::{Action, ClusterView, Connection, Envelope, RuleSet, Step, Trace
 
 use super::link::StepCode;
 use super::loss::shortest_counterexample;
-use super::search::{
-    Recoverability, Search, SearchResult, StateMap, is_stalled, map, recoverability,
-};
+use super::search::{Recoverability, Search, SearchResult, StateMap, map, recoverability};
+use super::stall::{Settling, settling};
 use crate::account::blame::Blame;
 use crate::account::copies::on_return;
 use crate::rule::reading::{Readings, Tracer};
@@ -148,8 +147,8 @@ pub trait Navigator: Send + Sync {
     /// See [`on_return`].
     fn on_return(&self, path: &[StepCode], incident: Incident) -> Option<String>;
 
-    /// Whether the replicas cannot get back in sync after the path, even if nothing else fails.
-    fn is_stalled(&self, path: &[StepCode]) -> bool;
+    /// Whether the replicas can get back in sync after the path, if nothing else fails.
+    fn settling(&self, path: &[StepCode]) -> Settling;
 
     /// Finds the last state on the path from which the partition can still recover.
     fn recoverability(&self, path: &[StepCode], max_states: usize) -> Recoverability;
@@ -533,9 +532,9 @@ impl<S: Side> Navigator for CachingNavigator<S> {
         on_return(self.side.system(), &self.node(path).actions(), incident)
     }
 
-    fn is_stalled(&self, path: &[StepCode]) -> bool {
+    fn settling(&self, path: &[StepCode]) -> Settling {
         let node = self.node(path);
-        is_stalled(&self.side, &node.state, &node.view)
+        settling(&self.side, &node.state, &node.view)
     }
 
     fn recoverability(&self, path: &[StepCode], max_states: usize) -> Recoverability {

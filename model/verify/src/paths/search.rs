@@ -11,9 +11,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use klog_search::bfs::Bfs;
 use klog_search::text::counted;
 use klog_trace::action::Node;
-use klog_trace::progress::{Progress, is_recovered, is_settled};
+use klog_trace::progress::is_recovered;
 use klog_trace::property::violations;
-use klog_trace::{Action, ClusterView, Connection, Envelope, Message, Record};
+use klog_trace::{ClusterView, Connection, Envelope, Message, Record};
 
 use super::link::StepCode;
 use super::navigator::Side;
@@ -56,12 +56,11 @@ enum Control {
     Stop,
 }
 
-/// Visits the transitions that the `allowed` actions reach from a state, breadth first. States
-/// whose fingerprint is already in `visited` are not expanded again.
+/// Visits the transitions from a state on, breadth first. States whose fingerprint is already in
+/// `visited` are not expanded again.
 fn explore<S: Side>(
     side: &S,
     (state, view): (&S::State, &ClusterView),
-    allowed: fn(&Action) -> bool,
     visited: &mut Bfs<u64, StepCode>,
     mut visit: impl FnMut(&Edge<'_, S::State>) -> Control,
 ) {
@@ -72,7 +71,7 @@ fn explore<S: Side>(
             if cancelled.load(Ordering::Relaxed) {
                 return Break(());
             }
-            for action in side.enabled(&state).into_iter().filter(allowed) {
+            for action in side.enabled(&state) {
                 // The step's number, 1, does not matter here.
                 let Ok((next, step)) = side.take(&state, action, 1) else { continue };
                 let code = StepCode::of(action);
@@ -116,7 +115,6 @@ pub(crate) struct Search<'a, S: Side> {
     max_states: usize,
     predicate: &'a dyn Fn(&ClusterView) -> bool,
     is_dead_end: &'a dyn Fn(&S::State, &ClusterView) -> bool,
-    allowed: fn(&Action) -> bool,
     visited: Bfs<u64, StepCode>,
 }
 
@@ -126,14 +124,7 @@ impl<'a, S: Side> Search<'a, S> {
         max_states: usize,
         predicate: &'a dyn Fn(&ClusterView) -> bool,
     ) -> Self {
-        Self {
-            side,
-            max_states,
-            predicate,
-            is_dead_end: &|_, _| false,
-            allowed: |_| true,
-            visited: Bfs::default(),
-        }
+        Self { side, max_states, predicate, is_dead_end: &|_, _| false, visited: Bfs::default() }
     }
 
     /// Skips the successors of states from which the predicate is known to be unreachable.
@@ -151,7 +142,7 @@ impl<'a, S: Side> Search<'a, S> {
         }
 
         let mut found = None;
-        explore(self.side, (state, view), self.allowed, &mut self.visited, |edge| {
+        explore(self.side, (state, view), &mut self.visited, |edge| {
             let Some((state, view)) = edge.new else { return Control::Continue };
             let states = edge.to + 1;
             if (self.predicate)(view) {
@@ -168,23 +159,6 @@ impl<'a, S: Side> Search<'a, S> {
         });
         found.unwrap_or(SearchResult::Exhausted(self.visited.states()))
     }
-}
-
-/// Whether no recovery steps settle a state. They lead to few states, so a small search nearly
-/// always decides that. If it does not, the state counts as not stalled.
-pub(crate) fn is_stalled<S: Side>(side: &S, state: &S::State, view: &ClusterView) -> bool {
-    const MAX_STATES: usize = 2_000;
-
-    // Nothing is known about what follows the last leader epoch within the bounds.
-    let last_epoch = side.bounds().leader_epochs;
-    let may_settle = |view: &ClusterView| {
-        let is_cut_off = last_epoch > 0 && view.controller.image.leader_epoch >= last_epoch;
-        is_cut_off || is_settled(view)
-    };
-    let allowed = |action: &Action| Progress::CanSettle.action_kinds().contains(&action.kind());
-
-    let mut search = Search { allowed, ..Search::new(side, MAX_STATES, &may_settle) };
-    matches!(search.from(state, view), SearchResult::Exhausted(_))
 }
 
 /// The last step of a path after which the partition can still recover fully.
@@ -323,23 +297,17 @@ pub(crate) fn map<S: Side>(
     grouping.add_state(key(first_view), first_view, &Vec::new);
 
     let mut is_bounded = false;
-    explore(
-        side,
-        from,
-        |_| true,
-        &mut Bfs::default(),
-        |edge| {
-            if let Some((_, view)) = edge.new {
-                if grouping.group_of_state.len() >= max_states {
-                    is_bounded = true;
-                    return Control::Stop;
-                }
-                grouping.add_state(key(view), view, edge.path);
+    explore(side, from, &mut Bfs::default(), |edge| {
+        if let Some((_, view)) = edge.new {
+            if grouping.group_of_state.len() >= max_states {
+                is_bounded = true;
+                return Control::Stop;
             }
-            grouping.add_edge(edge.from, edge.to);
-            Control::Continue
-        },
-    );
+            grouping.add_state(key(view), view, edge.path);
+        }
+        grouping.add_edge(edge.from, edge.to);
+        Control::Continue
+    });
     StateMap { groups: grouping.groups, is_bounded }
 }
 

@@ -138,6 +138,7 @@ impl Cluster<'_> {
             }
             ClusterTerm::Holds(property) => Value::Bool(self.now.satisfies(*property)),
             ClusterTerm::Quantified(binding, body) => self.quantified(binding, body),
+            ClusterTerm::Premise(term) => Source::Cluster(*self).value(term),
             ClusterTerm::Old(term) => {
                 Source::Cluster(Self { now: self.before, ..*self }).value(term)
             }

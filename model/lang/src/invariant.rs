@@ -62,6 +62,12 @@ impl Invariant {
         Source::step(before.unwrap_or(now), now).is_true(&self.term)
     }
 
+    /// Returns an invariant for each premise of an `implies`, which says that it is never true.
+    pub fn premise_denials(&self) -> Vec<Self> {
+        let denials = self.term.premise_denials().into_iter();
+        denials.map(|term| Self { term, ..self.clone() }).collect()
+    }
+
     /// Describes the brokers and offsets for which the invariant fails, such as `f = b2`. The list
     /// is empty unless it fails for a member of an `all`.
     pub fn exceptions<W: World>(&self, before: Option<&W>, now: &W) -> Vec<String> {

@@ -9,7 +9,7 @@ use super::error::{Mistake, any_of, suggestions};
 use super::formula::Scope;
 use super::parse::{Connective, Form, Syntax};
 use super::path::{Name, Segment, broker};
-use super::term::Term;
+use super::term::{ClusterTerm, Term};
 use super::{Operator, Type, Value};
 use cluster::Variable;
 pub use cluster::is_name;
@@ -162,6 +162,9 @@ impl<'a> Resolver<'a> {
         let branches = match connective {
             Connective::And => [left, right, FALSE],
             Connective::Or => [left, TRUE, right],
+            Connective::Implies if matches!(self.vocabulary, Vocabulary::Step(_)) => {
+                [ClusterTerm::Premise(left).into(), right, TRUE]
+            }
             Connective::Implies => [left, right, TRUE],
         };
         Ok((Term::If(branches.into()), Type::Bool))

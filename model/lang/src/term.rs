@@ -35,6 +35,8 @@ pub enum ClusterTerm {
     Quantified(Binding, Term),
     /// The value in the previous state.
     Old(Term),
+    /// The left side of an invariant's `implies`, which has the same value.
+    Premise(Term),
 }
 
 /// The head of a quantifier.
@@ -84,6 +86,37 @@ impl Term {
 
     pub(super) fn reads_previous(&self) -> bool {
         self.cluster_terms().any(|term| matches!(term, ClusterTerm::Old(_)))
+    }
+
+    /// Returns a term for each `implies` that must hold for this one to hold. That term is false
+    /// wherever the premise is true, together with the premises around it.
+    pub(super) fn premise_denials(&self) -> Vec<Self> {
+        let [no, yes] = [false, true].map(|truth| Self::Value(Value::Bool(truth)));
+        match self {
+            Self::If(terms) => match &**terms {
+                [premise @ Self::OfCluster(marked), conclusion, _]
+                    if matches!(**marked, ClusterTerm::Premise(_)) =>
+                {
+                    let denials = [no].into_iter().chain(conclusion.premise_denials());
+                    denials
+                        .map(|denial| Self::If([premise.clone(), denial, yes.clone()].into()))
+                        .collect()
+                }
+                // This is an `and`.
+                [left, right, Self::Value(Value::Bool(false))] => {
+                    [left.premise_denials(), right.premise_denials()].concat()
+                }
+                _ => Vec::new(),
+            },
+            Self::OfCluster(term) => match &**term {
+                ClusterTerm::Quantified(binding, body) if binding.quantifier == Quantifier::All => {
+                    let for_all = |denial| ClusterTerm::Quantified(binding.clone(), denial).into();
+                    body.premise_denials().into_iter().map(for_all).collect()
+                }
+                _ => Vec::new(),
+            },
+            _ => Vec::new(),
+        }
     }
 
     /// The fields and the properties that the term reads.
@@ -139,6 +172,7 @@ impl Term {
                 ClusterTerm::Field(_, operands) => operands,
                 ClusterTerm::OwnFact(_, body)
                 | ClusterTerm::Quantified(_, body)
+                | ClusterTerm::Premise(body)
                 | ClusterTerm::Old(body) => slice::from_ref(body),
             },
         }

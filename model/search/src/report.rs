@@ -166,7 +166,7 @@ pub struct Report {
     /// What makes an exhausted search vacuous: `acknowledged` if no write succeeded, each requested
     /// failure that never happened, or `failure` if none did, and each changed rule that was never
     /// asked. Walks have `change` if they did not reach the facts for which a changed rule acts.
-    /// `check` fills this in.
+    /// `premise` says that one of a user's invariant was never true. `check` fills this in.
     pub unreached: Vec<&'static str>,
     /// How often each guard rejected a request or step; empty if the engine does not count this.
     pub refused: Counts,

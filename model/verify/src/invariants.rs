@@ -3,11 +3,13 @@
 //! A reduction is used for them only if it leaves every field that they read as it is.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use klog_lang::Invariant;
 use klog_model::Protocol;
 use klog_search::invariant::{self, MAX_INVARIANTS};
-use klog_search::report::{Audit, Cutoff, Job, Report, Row};
+use klog_search::report::{Audit, Cutoff, Job, Outcome, Report, Row};
 use klog_search::system::scope::Scope;
 use klog_search::system::state::StateView;
 use klog_search::{Files, Limits};
@@ -50,6 +52,21 @@ const FEW_STATES: u64 = 200_000;
 struct Stated {
     id: &'static str,
     invariant: Invariant,
+    premises: Vec<Premise>,
+}
+
+/// The left side of an `implies`.
+#[derive(Debug)]
+struct Premise {
+    /// This is false wherever the premise is true.
+    denial: Invariant,
+    was_true: AtomicBool,
+}
+
+impl Stated {
+    fn unmet_premises(&self) -> impl Iterator<Item = &Premise> {
+        self.premises.iter().filter(|premise| !premise.was_true.load(Relaxed))
+    }
 }
 
 impl invariant::Invariant for Stated {
@@ -70,6 +87,9 @@ impl invariant::Invariant for Stated {
     }
 
     fn holds<'b, 'a>(&self, before: Option<&StateView<'b, 'a>>, now: &StateView<'b, 'a>) -> bool {
+        for premise in self.unmet_premises().filter(|premise| !premise.denial.holds(before, now)) {
+            premise.was_true.store(true, Relaxed);
+        }
         self.invariant.holds(before, now)
     }
 }
@@ -94,7 +114,9 @@ impl Invariants {
             }
             // The ids of a report are static, and a command parses only a few invariants.
             let id = String::leak(name.to_owned());
-            invariants.0.push(Arc::new(Stated { id, invariant }));
+            let unmet = |denial| Premise { denial, was_true: AtomicBool::new(false) };
+            let premises = invariant.premise_denials().into_iter().map(unmet).collect();
+            invariants.0.push(Arc::new(Stated { id, invariant, premises }));
         }
         Ok(invariants)
     }
@@ -111,6 +133,22 @@ impl Invariants {
 
     pub fn ids(&self) -> impl Iterator<Item = &'static str> {
         self.0.iter().map(|stated| stated.id)
+    }
+
+    /// Takes the pass from the searches of one question, if a premise was true in none of them.
+    pub fn require_premises(&self, runs: &mut [Report]) {
+        if runs.iter().any(|run| !run.exhausted() || run.violated().next().is_some()) {
+            return;
+        }
+
+        let vacuous = self.0.iter().filter(|stated| stated.unmet_premises().next().is_some());
+        let ids: Vec<&str> = vacuous.map(|stated| stated.id).collect();
+        for run in runs.iter_mut().filter(|_| !ids.is_empty()) {
+            run.unreached.push(vacuity::PREMISE);
+            for row in run.properties.iter_mut().filter(|row| ids.contains(&row.id)) {
+                row.result = Outcome::NotFound;
+            }
+        }
     }
 
     /// Whether the scope has every broker that the invariants name.

@@ -48,6 +48,7 @@ impl Plan<'_> {
         }
 
         in_force::require_searched(protocol, &question.changes(protocol), &mut answer.runs);
+        self.selection.invariants.require_premises(&mut answer.runs);
         Ok(answer)
     }
 

@@ -218,6 +218,9 @@ pub fn require_all(run: &mut Report) {
     }
 }
 
+/// What a run has not reached if the premise of a user's invariant was never true.
+pub const PREMISE: &str = "premise";
+
 /// What a run has not reached if `--failures` allows some, and none can happen.
 const ANY_FAILURE: &str = "failure";
 
@@ -242,6 +245,14 @@ pub fn vacuity(run: &Report) -> Option<String> {
         let remedy = "if they cannot occur, let the rule keep the unchanged answer for them";
         let describe = |unmet| format!("{}; {remedy}", would_act(unmet));
         reasons.extend(unmet_facts(run).next().map(describe));
+    }
+    if run.unreached.contains(&PREMISE) {
+        for row in run.properties.iter().filter(|row| row.expression.is_some() && row.is_open()) {
+            let id = row.id;
+            reasons.push(format!(
+                "a premise of `{id}` is never true here, so allow more records or failures"
+            ));
+        }
     }
     if run.unreached.contains(&ANY_FAILURE) {
         reasons.push("no failure can happen here".into());

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::assignment::BrokerSet;
 use crate::is_default;
-pub use kind::ActionKind;
+pub use kind::{ActionKind, Class};
 
 /// A node id: brokers are 1, 2, 3, ... and [`CONTROLLER`] is 0.
 pub type Node = u8;
@@ -217,54 +217,6 @@ impl Action {
             }
             Self::Reassign { to } => Self::Reassign { to: to.nodes().map(rename).collect() },
             renamed => renamed,
-        }
-    }
-
-    #[inline]
-    fn nodes_mut(&mut self) -> [Option<&mut Node>; 2] {
-        match self {
-            Self::ChangeMinIsr { .. }
-            | Self::Reassign { .. }
-            | Self::ClockJump
-            | Self::ClockSetback
-            | Self::ControllerFailover
-            | Self::ElectByLogs
-            | Self::CompleteReassignment
-            | Self::StepDown => [None, None],
-            Self::Reset { one, other }
-            | Self::DeliverFetch { from: one, to: other, .. }
-            | Self::DeliverFetchAnswer { from: one, to: other } => [Some(one), Some(other)],
-            Self::DeliverAlterPartition { from: one, .. }
-            | Self::DeliverAlterPartitionAnswer { to: one }
-            | Self::AskOldController { from: one }
-            | Self::Move { to: one }
-            | Self::ForceElection { to: one }
-            | Self::Produce { broker: one, .. }
-            | Self::Send { broker: one, .. }
-            | Self::Verdict { broker: one }
-            | Self::ApplyMetadata { broker: one, .. }
-            | Self::LagCheck { broker: one }
-            | Self::Crash { broker: one }
-            | Self::PowerLoss { broker: one, .. }
-            | Self::Restart { broker: one }
-            | Self::Fence { broker: one }
-            | Self::Unfence { broker: one }
-            | Self::Checkpoint { broker: one }
-            | Self::FenceRunning { broker: one }
-            | Self::ShutDown { broker: one }
-            | Self::Stop { broker: one }
-            | Self::Resend { broker: one }
-            | Self::TimeOut { broker: one }
-            | Self::Truncate { broker: one }
-            | Self::Tick { broker: one }
-            | Self::DeleteRecords { broker: one, .. }
-            | Self::AlterDisk { broker: one, .. }
-            | Self::Object { broker: one }
-            | Self::ReportRecords { broker: one }
-            | Self::BeginEpoch { broker: one }
-            | Self::Snapshot { broker: one }
-            | Self::RollBack { broker: one, .. }
-            | Self::Flush { broker: one } => [Some(one), None],
         }
     }
 

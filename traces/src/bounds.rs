@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::action::{Acks, Action, Node};
+use crate::action::{Acks, Action, ActionKind, Node};
 use crate::is_default;
 use crate::view::Policy;
 
@@ -431,49 +431,6 @@ impl Budget {
     /// The budget that an action consumes; `None` if the action is not a disruption.
     #[inline]
     pub fn spent_by(action: Action) -> Option<Self> {
-        Some(match action {
-            Action::Move { .. } => Self::Moves,
-            Action::Crash { .. } => Self::Crashes,
-            Action::PowerLoss { .. } => Self::PowerLosses,
-            Action::LagCheck { .. } => Self::LagChecks,
-            Action::Checkpoint { .. } => Self::Checkpoints,
-            Action::FenceRunning { .. } => Self::Fences,
-            Action::ShutDown { .. } => Self::Shutdowns,
-            Action::Reset { .. } => Self::Resets,
-            Action::ChangeMinIsr { .. } => Self::MinIsrChanges,
-            Action::TimeOut { .. } => Self::Timeouts,
-            Action::ClockJump => Self::ClockJumps,
-            Action::ClockSetback => Self::ClockSetbacks,
-            Action::DeleteRecords { .. } => Self::Deletions,
-            Action::ControllerFailover => Self::ControllerFailovers,
-            Action::Flush { .. } => Self::Flushes,
-            Action::Reassign { .. } => Self::Reassignments,
-            Action::Send { .. } => Self::Sends,
-            Action::Produce { .. }
-            | Action::DeliverFetch { .. }
-            | Action::DeliverFetchAnswer { .. }
-            | Action::Verdict { .. }
-            | Action::ApplyMetadata { .. }
-            | Action::DeliverAlterPartition { .. }
-            | Action::DeliverAlterPartitionAnswer { .. }
-            | Action::Restart { .. }
-            | Action::Fence { .. }
-            | Action::Unfence { .. }
-            | Action::Stop { .. }
-            | Action::Resend { .. }
-            | Action::Truncate { .. }
-            | Action::Tick { .. }
-            | Action::AskOldController { .. }
-            | Action::StepDown
-            | Action::ElectByLogs
-            | Action::ForceElection { .. }
-            | Action::CompleteReassignment
-            | Action::AlterDisk { .. }
-            | Action::Object { .. }
-            | Action::ReportRecords { .. }
-            | Action::BeginEpoch { .. }
-            | Action::Snapshot { .. }
-            | Action::RollBack { .. } => return None,
-        })
+        ActionKind::of(action).budget()
     }
 }

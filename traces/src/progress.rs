@@ -10,7 +10,7 @@
 use std::sync::LazyLock;
 
 use crate::ActionKind;
-use crate::action::Node;
+use crate::action::{Class, Node};
 use crate::ghost::Exemption;
 use crate::property::first_missing;
 use crate::view::{FollowerState, ProcessState, Role, Session, World};
@@ -57,76 +57,15 @@ pub enum Requirement {
     Fair,
 }
 
-/// What a kind of action does for progress.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Contribution {
-    /// It delivers a message, or is a broker's background task.
-    Delivery,
-    /// It recovers from a disruption.
-    Recovery,
-    /// It is a disruption or a client's request, or no progress may depend on it.
-    Nothing,
-}
-
-impl Contribution {
-    fn of(kind: ActionKind) -> Self {
-        match kind {
-            ActionKind::DeliverFetch
-            | ActionKind::DeliverFetchAnswer
-            | ActionKind::Verdict
-            | ActionKind::DeliverAlterPartition
-            | ActionKind::DeliverAlterPartitionAnswer
-            | ActionKind::Resend
-            | ActionKind::Truncate
-            | ActionKind::Tick
-            | ActionKind::ElectByLogs
-            | ActionKind::Object
-            | ActionKind::BeginEpoch => Self::Delivery,
-            ActionKind::ApplyMetadata
-            | ActionKind::Restart
-            | ActionKind::Fence
-            | ActionKind::Unfence
-            | ActionKind::Stop
-            | ActionKind::StepDown
-            | ActionKind::CompleteReassignment => Self::Recovery,
-            ActionKind::Produce
-            | ActionKind::LagCheck
-            | ActionKind::Crash
-            | ActionKind::PowerLoss
-            | ActionKind::Move
-            | ActionKind::Checkpoint
-            | ActionKind::FenceRunning
-            | ActionKind::ShutDown
-            | ActionKind::Reset
-            | ActionKind::ChangeMinIsr
-            | ActionKind::TimeOut
-            | ActionKind::ClockJump
-            | ActionKind::ClockSetback
-            | ActionKind::DeleteRecords
-            | ActionKind::ControllerFailover
-            | ActionKind::AskOldController
-            | ActionKind::Flush
-            | ActionKind::Reassign
-            | ActionKind::Send
-            | ActionKind::AlterDisk
-            | ActionKind::ReportRecords
-            | ActionKind::ForceElection
-            | ActionKind::Snapshot
-            | ActionKind::RollBack => Self::Nothing,
-        }
-    }
-}
-
-fn kinds_that_contribute(wanted: &[Contribution]) -> Vec<&'static str> {
-    let kinds = ActionKind::ALL.iter().filter(|kind| wanted.contains(&Contribution::of(**kind)));
+fn kinds_of(classes: &[Class]) -> Vec<&'static str> {
+    let kinds = ActionKind::ALL.iter().filter(|kind| classes.contains(&kind.class()));
     kinds.map(|kind| kind.name()).collect()
 }
 
-static DELIVERIES: LazyLock<Vec<&str>> =
-    LazyLock::new(|| kinds_that_contribute(&[Contribution::Delivery]));
+static DELIVERIES: LazyLock<Vec<&str>> = LazyLock::new(|| kinds_of(&[Class::Delivery]));
 
 static RECOVERY: LazyLock<Vec<&str>> =
-    LazyLock::new(|| kinds_that_contribute(&[Contribution::Delivery, Contribution::Recovery]));
+    LazyLock::new(|| kinds_of(&[Class::Delivery, Class::Recovery]));
 
 impl Progress {
     /// The id used on the command line and in files.

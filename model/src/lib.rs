@@ -15,10 +15,9 @@ pub mod broker;
 pub mod controller;
 pub mod epoch;
 pub mod fault;
-mod former;
 pub mod goal;
+mod history;
 mod implied;
-mod ladder;
 pub mod mutants;
 pub mod node;
 pub mod order;
@@ -38,8 +37,8 @@ pub use klog_trace::{FULL_KLOG, KLOG, PLAIN};
 use klog_trace::{RuleSet, Safeguards};
 
 pub use crate::fault::Fault;
-pub use crate::former::{FORMER_RULES, KAFKA_RECOVERY};
-pub use crate::ladder::{FORMER, KAFKA, KAFKA_ALONE, LADDER, Version};
+pub use crate::history::former::{FORMER_RULES, KAFKA_RECOVERY};
+pub use crate::history::ladder::{FORMER, KAFKA, KAFKA_ALONE, LADDER, Version};
 use crate::rules::{Asked, RuleInfo, Rules};
 
 /// A named set of rules.

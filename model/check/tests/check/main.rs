@@ -24,6 +24,7 @@ mod own_rules;
 mod proof;
 mod protocol_files;
 mod released_designs;
+mod same_answer;
 mod sweep;
 mod symbolic;
 mod tie;

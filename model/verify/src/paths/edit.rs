@@ -3,8 +3,9 @@
 //! The *spelling* of a protocol joins its parts with `+`, as in
 //! `plain-isr+truncate-to-hw+own:(diverging: false)`.
 
-use klog_model::Protocol;
 use klog_model::fault::Fault;
+use klog_model::rules::{RuleInfo, Rules};
+use klog_model::{KLOG, PLAIN, Protocol};
 
 use super::link::StepCode;
 use super::navigator::Navigator;
@@ -61,6 +62,11 @@ pub fn with_line(spelling: &str, typed: &str) -> Result<String, Mistake> {
         }
     }
 
+    // A change to a safeguard needs them in force, and so is one to klog, as in `check run`.
+    if parts[0] == PLAIN && Rules::info(rule).is_some_and(RuleInfo::is_safeguard) {
+        KLOG.clone_into(&mut parts[0]);
+    }
+
     // Add the line only if it differs from what is now in force.
     let without_line = names::protocol(&parts.join("+")).map_err(Mistake::Other)?;
     let form = Form::of(rule).expect("the line has been parsed");
@@ -85,6 +91,15 @@ mod tests {
 
         let correct = Form::of("diverging").expect("a rule").correct;
         assert_eq!(edited(&half, &format!("diverging: {correct}")), "plain-isr");
+    }
+
+    #[test]
+    fn an_edited_safeguard_is_in_force() {
+        let rule =
+            Rules::TABLE.iter().find(|rule| rule.is_safeguard() && Form::of(rule.name).is_some());
+        let Form { name, example, .. } = Form::of(rule.unwrap().name).unwrap();
+        let spelling = edited("plain-isr+truncate-to-hw", &format!("{name}: {example}"));
+        assert!(names::protocol(&spelling).unwrap().rule_set().has_safeguards(), "{spelling}");
     }
 
     #[test]

@@ -30,11 +30,16 @@ fn reproduce(trace: &Trace) -> Result<(), String> {
 fn known_bugs_do_the_harm_that_their_traces_show() {
     let _switches = reserve_switches();
     let mut losses = 0;
-    for named in committed().iter().filter(|named| !is_conform(&named.trace)) {
+    let mut unexpected = Vec::new();
+    // A trace of the core set may end where the code diverges, before the harm.
+    let shows_harm = |trace: &Trace| !is_conform(trace) && trace.header.verdict != "holds";
+    for named in committed().iter().filter(|named| shows_harm(&named.trace)) {
         let reproduced = reproduce(&named.trace);
         let is_expected = reasons::of_trace(&named.name).is_none();
-        assert_eq!(reproduced.is_ok(), is_expected, "{}: {reproduced:?}", named.name);
+        if reproduced.is_ok() != is_expected {
+            unexpected.push(format!("{}: {reproduced:?}", named.name));
+        }
         losses += usize::from(is_expected && named.trace.header.property == "committed-survives");
     }
-    assert!(losses > 0);
+    assert!(unexpected.is_empty() && losses > 0, "{unexpected:#?}");
 }

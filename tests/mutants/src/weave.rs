@@ -36,6 +36,13 @@ pub fn weave(file: &str, text: &str, changes: &[Change], names: &[&str]) -> Resu
                  other"
             ));
         }
+
+        // Such a replacement is inserted as it is, without the text that it replaces.
+        let Change { mutant: outer, becomes, .. } = first.change;
+        if second.from < first.upto && becomes.contains(ON) && !becomes.contains(WAS) {
+            let inner = second.change.mutant;
+            return Err(format!("{outer} would drop {inner} from {file}; use {WAS} in its row"));
+        }
     }
     Ok(render(text, 0, text.len(), &sites, names))
 }
@@ -132,6 +139,7 @@ mod tests {
             (woven(&[("one", "b + 2", "b")]), "one: the text `b + 2` occurs 0 times in a.rs"),
             (woven(&[("one", "x", "y")]), "one: the text `x` occurs 2 times in a.rs"),
             (woven(&[("one", "b + 1", "b"), ("two", "1; c", "")]), "one and two change parts"),
+            (woven(&[("one", "b + 1", "f($on)"), ("two", "+ 1", "")]), "one would drop two"),
         ];
         for (woven, begins) in refused {
             let said = woven.expect_err("it does not fit");

@@ -164,6 +164,9 @@ fn a_move_is_not_cancelled_while_an_added_replica_has_the_second_copy() {
     await_partition(&brokers[0], &json!({"replicas": [1, 2], "isr": [1, 2]}));
 
     signal(brokers[1].pid, Signal::KILL);
+
+    // The move would complete if broker 3 caught up while broker 2 is still in the ISR.
+    await_partition(&brokers[0], &json!({"isr": [1]}));
     eventually("it begins", || (reassign("--replicas 1,2,3").0 == 0).then_some(()));
     await_partition(&brokers[0], &json!({"isr": [1, 3]}));
     produce(&brokers[..1], "one");

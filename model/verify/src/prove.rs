@@ -222,7 +222,7 @@ pub fn loss(run: &Report) -> Option<&Row> {
     violated(CommittedSurvives.id()).or(violated(OneCopySuffices.id())).or(new_loss(run))
 }
 
-/// Looks for a loss in the scenarios of a sweep. A proof that fails does not show that there is one.
+/// Looks for a loss in the scenarios of a sweep, since a failed proof does not show one.
 pub fn search(
     protocol: &Protocol,
     threads: usize,

@@ -24,7 +24,7 @@ impl Plan<'_> {
         let limits = &Limits { engine: engine.explicit(), ..limits.clone() };
         let files = self.files();
 
-        // An obstacle is something that only a search of single states can do, such as a checkpoint.
+        // An obstacle is what only a search of single states can do, such as a checkpoint.
         let job = &self.jobs[0];
         if job.method == Method::Symbolic
             && let Some(obstacle) = job.obstacle_to_sets(limits, &files)

@@ -47,7 +47,10 @@ pub fn judged(address: &str, verdict: Option<&Verdict>, progress: &Progress) -> 
         }
         Some(Verdict::KeepsGaps(effects)) => (
             "undecided",
-            html! { h2 { "Your change adds no violation to Kafka's own" } p { (with_code(effects)) } },
+            html! {
+                h2 { "Your change adds no violation to Kafka's own" }
+                p { (with_code(effects)) }
+            },
         ),
         Some(Verdict::Undecided(why)) => {
             ("undecided", html! { h2 { "These rules do not pass" } p { (with_code(why)) } })

@@ -13,7 +13,7 @@ use crate::rule::difference;
 use crate::{Listener, Plan, Question, names, sweep, vacuity};
 
 impl Plan<'_> {
-    /// Walks within the bounds of the jobs or, if the user names no failure, in clusters of any size.
+    /// Walks within the jobs' bounds or, if the user names no failure, in clusters of any size.
     pub(super) fn walk(&self, limits: &Limits, listener: &dyn Listener) -> Result<Report, String> {
         let Self { question, options, jobs, .. } = self;
         let job = &jobs[0];

@@ -209,7 +209,7 @@ fn answer(verdict: &str, drills: &[Drill]) -> String {
         if orders.len() > 1 {
             text += "      Each other order of return is a drill too.\n";
         }
-        text += &as_flag(drill, Duration::from_millis(PACE_MS));
+        text += &Line::of(drill, Duration::from_millis(PACE_MS)).as_flag(WIDTH);
     }
     text
 }
@@ -232,12 +232,6 @@ fn steps(drill: &Drill) -> String {
         [format!("{:>4}", index + 1), step, changes.get(index).cloned().unwrap_or_default()]
     };
     align(&drill.describe_steps().into_iter().enumerate().map(row).collect::<Vec<_>>(), &[])
-}
-
-/// The flag with which `conform drill` takes a drill's steps at this pace.
-pub fn as_flag(drill: &Drill, pace: Duration) -> String {
-    let flag = "  --steps ";
-    format!("{flag}{}\n", Line::of(drill, pace).quoted(flag.len(), WIDTH))
 }
 
 fn overview(searched: &[Searched], drills: &[Drill]) -> String {

@@ -13,7 +13,7 @@ mod reading;
 mod compare;
 mod comparison;
 mod config;
-pub mod drill;
+mod drill;
 mod find;
 mod inspect;
 mod list;

@@ -234,10 +234,16 @@ impl Line {
         self.steps.last().is_some_and(|last| last.is_hurried)
     }
 
+    /// The flag with which `conform drill` takes these steps, in lines of this width.
+    pub fn as_flag(&self, width: usize) -> String {
+        let flag = "  --steps ";
+        format!("{flag}{}\n", self.quoted(flag.len(), width))
+    }
+
     /// The line as a quoted argument of a shell, which begins in column `start`. Where it would
     /// pass `width`, it goes on in the same column of the next line. A shell and [`Self::parse`]
     /// both accept that.
-    pub fn quoted(&self, start: usize, width: usize) -> String {
+    fn quoted(&self, start: usize, width: usize) -> String {
         let mut text = String::from("'");
         let mut column = start + 1;
 

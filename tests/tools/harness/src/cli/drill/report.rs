@@ -8,7 +8,6 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use klog_check::drill::as_flag;
 use klog_drill::drill::{Drill, Promise};
 use klog_drill::forecast::Prediction;
 use klog_drill::line::Line;
@@ -17,7 +16,7 @@ use klog_model::Protocol;
 use klog_search::text::{align, counted};
 use klog_sim::reach::named;
 use klog_terminal::arguments::quoted;
-use klog_terminal::screen::wrap;
+use klog_terminal::screen::{WIDTH, wrap};
 use klog_trace::usage::print_error;
 use maud::{PreEscaped, html};
 use serde_json::{Value, json};
@@ -70,7 +69,10 @@ pub fn list(args: &Args, drills: &[Drill]) -> String {
     let entry = |drill: &Drill| {
         let lost = if drill.loses == Promise::Read { "a record that was read" } else { "a record" };
         let cause = format!("It loses {lost} with {}:", drill.explanation());
-        titled(args, &drill.name) + "\n" + &wrap("  ", &cause) + &as_flag(drill, pace)
+        titled(args, &drill.name)
+            + "\n"
+            + &wrap("  ", &cause)
+            + &Line::of(drill, pace).as_flag(WIDTH)
     };
     let usage =
         "Run a drill by its id, or with its --steps. `conform drill --help` explains the words.\n";

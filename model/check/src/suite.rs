@@ -196,10 +196,10 @@ impl Expected {
             return Ok(answer);
         }
 
-        // A sweep is judged by the one search that has the path, if there is one.
+        // A sweep is judged by the search that has found something, if one has.
         let only = plan.only().map(|(id, _)| id);
         let with_goal = answer.runs.iter().find(|run| only.is_some_and(|id| hits(run, id)));
-        if let Some(run) = with_goal.or(answer.counterexample().map(|found| found.run)) {
+        if let Some(run) = with_goal.or(answer.deciding_run()) {
             answer.runs = vec![run.clone()];
         }
 

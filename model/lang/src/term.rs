@@ -88,35 +88,41 @@ impl Term {
         self.cluster_terms().any(|term| matches!(term, ClusterTerm::Old(_)))
     }
 
-    /// Returns a term for each `implies` that must hold for this one to hold. That term is false
-    /// wherever the premise is true, together with the premises around it.
+    /// Returns a term for each `implies` that is neither negated nor compared. That term is false
+    /// wherever the `implies` is reached, and its premise is true.
     pub(super) fn premise_denials(&self) -> Vec<Self> {
-        let [no, yes] = [false, true].map(|truth| Self::Value(Value::Bool(truth)));
         match self {
-            Self::If(terms) => match &**terms {
-                [premise @ Self::OfCluster(marked), conclusion, _]
-                    if matches!(**marked, ClusterTerm::Premise(_)) =>
-                {
-                    let denials = [no].into_iter().chain(conclusion.premise_denials());
-                    denials
-                        .map(|denial| Self::If([premise.clone(), denial, yes.clone()].into()))
-                        .collect()
-                }
-                // This is an `and`.
-                [left, right, Self::Value(Value::Bool(false))] => {
-                    [left.premise_denials(), right.premise_denials()].concat()
-                }
-                _ => Vec::new(),
-            },
-            Self::OfCluster(term) => match &**term {
-                ClusterTerm::Quantified(binding, body) if binding.quantifier == Quantifier::All => {
-                    let for_all = |denial| ClusterTerm::Quantified(binding.clone(), denial).into();
-                    body.premise_denials().into_iter().map(for_all).collect()
-                }
-                _ => Vec::new(),
-            },
+            Self::If(terms) => Self::premise_denials_in(terms),
+            Self::OfCluster(term) => {
+                let ClusterTerm::Quantified(binding, body) = &**term else { return Vec::new() };
+                let all = Binding { quantifier: Quantifier::All, ..binding.clone() };
+                let for_all = |denial| ClusterTerm::Quantified(all.clone(), denial).into();
+                body.premise_denials().into_iter().map(for_all).collect()
+            }
             _ => Vec::new(),
         }
+    }
+
+    fn premise_denials_in([condition, then, otherwise]: &[Self; 3]) -> Vec<Self> {
+        let truth = |truth| Self::Value(Value::Bool(truth));
+        let choice = |then, otherwise| Self::If([condition.clone(), then, otherwise].into());
+
+        let mut denials = match (condition, then, otherwise) {
+            (Self::OfCluster(term), ..) if matches!(**term, ClusterTerm::Premise(_)) => {
+                vec![choice(truth(false), truth(true))]
+            }
+            // The condition is the left side of an `or` or an `and`.
+            (_, Self::Value(Value::Bool(true)), _) | (.., Self::Value(Value::Bool(false))) => {
+                condition.premise_denials()
+            }
+            _ => Vec::new(),
+        };
+        denials
+            .extend(then.premise_denials().into_iter().map(|denial| choice(denial, truth(true))));
+        denials.extend(
+            otherwise.premise_denials().into_iter().map(|denial| choice(truth(true), denial)),
+        );
+        denials
     }
 
     /// The fields and the properties that the term reads.

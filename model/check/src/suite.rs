@@ -23,7 +23,7 @@ use klog_verify::foreign::FileKind;
 use klog_verify::names::CUSTOM;
 use klog_verify::protocol_file::{parse_json, read_json};
 use klog_verify::sweep::{DEFAULT_SCENARIO, hits};
-use klog_verify::verdict::Criterion;
+use klog_verify::verdict::{Criterion, Verdict};
 use klog_verify::{Answer, Engine, Error, Listener, Options, Plan, Question, suite};
 use schemars::JsonSchema;
 use serde::de::IntoDeserializer as _;
@@ -151,8 +151,15 @@ struct Expected {
 
 impl Expected {
     fn of(row: SuiteRow, folder: &Path, flags: &SearchOptions) -> Result<Self, UsageError> {
-        let question = row.question(folder)?;
+        let mut question = row.question(folder)?;
         let mut options = options(flags);
+
+        // Some scenario of a sweep loses a record under any rules, and shows nearly any witness.
+        let is_about_properties = matches!(row.expect, Expect::Holds | Expect::Violated);
+        if !is_about_properties && Plan::new(&question, &options)?.is_sweep() {
+            question.scenario = Some(DEFAULT_SCENARIO.to_owned());
+        }
+
         let plan = Plan::new(&question, &options)?;
         row.validate(plan.only().map(|(_, kind)| kind))?;
 
@@ -196,18 +203,20 @@ impl Expected {
             return Ok(answer);
         }
 
-        // A sweep is judged by the search that has found something, if one has.
+        // A sweep is judged by the search that has found something, and by one that broke it off.
         let only = plan.only().map(|(id, _)| id);
         let with_goal = answer.runs.iter().find(|run| only.is_some_and(|id| hits(run, id)));
         if let Some(run) = with_goal.or(answer.deciding_run()) {
-            answer.runs = vec![run.clone()];
+            let ended = answer.runs.last().filter(|last| {
+                !std::ptr::eq(*last, run) && Verdict::of_search(last) <= Verdict::Interrupted
+            });
+            answer.runs = [run].into_iter().chain(ended).cloned().collect();
         }
 
         // The sweep has already marked each loss that the unchanged rules do not have.
-        for row in answer.runs.iter_mut().flat_map(|run| &mut run.properties) {
-            if row.kind != Kind::Witness || Some(row.id) == only {
-                row.expected = Some(self.row.expect.into());
-            }
+        let rows = answer.runs.iter_mut().flat_map(|run| &mut run.properties);
+        for row in rows.filter(|row| row.kind != Kind::Witness) {
+            row.expected = Some(self.row.expect.into());
         }
         Ok(answer)
     }
@@ -231,8 +240,9 @@ pub struct SuiteFile {
 #[schemars(rename = "Wanted")]
 pub struct SuiteRow {
     /// The scenario (`check list scenarios`). If omitted, `bounds` start from no failures. But if
-    /// the rules are changed and the row has no failure and no `steps`, it gets the searches and
-    /// walks of `check run`. A loss then fails the row if the unchanged rules do not have it.
+    /// the rules are changed and the row has no failure and no `steps`, they start from
+    /// `one-crash`. If such a row expects `holds` or `violated`, it gets all searches and walks of
+    /// `check run`, and a loss fails it if the unchanged rules do not have that loss.
     #[serde(default)]
     pub scenario: Option<String>,
     /// The protocol (`check list protocols`), optionally with faults (`check list faults`):

@@ -13,6 +13,7 @@ use crate::rule::forms::Form;
 use crate::rule::reading::expression;
 use crate::rule::reductions::hidden_from;
 use crate::rule::{Line, replaces};
+use crate::vacuity::may_pass;
 
 /// The rules that one fault, line or protocol file replaces. A search must ask one of them.
 pub type Replaced = Vec<&'static str>;
@@ -118,7 +119,7 @@ pub fn unasked(changes: &[Replaced], runs: &[Report]) -> Vec<&'static str> {
 
 /// Takes the pass from the searches of one question, if it says too little about the changes.
 pub fn require_searched(protocol: &Protocol, changes: &[Replaced], runs: &mut [Report]) {
-    if runs.iter().any(|run| !run.exhausted() || run.violated().next().is_some()) {
+    if !runs.iter().all(may_pass) {
         return;
     }
 

@@ -137,7 +137,7 @@ impl Invariants {
 
     /// Takes the pass from the searches of one question, if a premise was true in none of them.
     pub fn require_premises(&self, runs: &mut [Report]) {
-        if runs.iter().any(|run| !run.exhausted() || run.violated().next().is_some()) {
+        if !runs.iter().all(vacuity::may_pass) {
             return;
         }
 

@@ -67,11 +67,15 @@ fn validate_clock(bounds: &Bounds) -> Result<(), String> {
     Err(format!("there are no {} with {clock} clock; {remedy}", budget.label()))
 }
 
+/// Whether a search is exhausted and has no violation. Only such a search can be vacuous.
+pub(crate) fn may_pass(run: &Report) -> bool {
+    run.exhausted() && run.violated().next().is_none()
+}
+
 /// Notes in the report which failures happened, and whether no write succeeded.
 pub fn review(job: &Job, mut run: Report, limits: &Limits) -> Report {
-    // Only a search that would pass can be vacuous. One for a single goal has seen no witnesses, so
-    // a probe looks for them.
-    let may_pass = run.exhausted() && run.violated().next().is_none();
+    // A search for a single goal has seen no witnesses, so a probe looks for them.
+    let may_pass = may_pass(&run);
     let probed = if may_pass && job.only.is_some() { Some(probe(job, limits)) } else { None };
     // This process may have seen too few of the steps to know which rules are asked.
     if may_pass && (run.resumed_levels > 0 || limits.engine == Engine::Timely) {
@@ -163,7 +167,7 @@ pub fn cut_short_by(run: &mut Report, other: Report) {
 
 /// Notes the `requested` failures that happened in none of the searches of one question.
 pub fn require(requested: &[Failure], runs: &mut [Report]) {
-    if runs.iter().any(|run| !run.exhausted() || run.violated().next().is_some()) {
+    if !runs.iter().all(may_pass) {
         return;
     }
 

@@ -104,8 +104,7 @@ fn budgets(page: &PageState, here: &Position) -> Markup {
 fn disabled_steps(scope: &Scope, here: &Position, next: &[Successor]) -> Markup {
     let is_enabled = |kind| next.iter().any(|next| ActionKind::of(next.step.action) == kind);
     let disabled = ActionKind::ALL.iter().copied().filter(|kind| !is_enabled(*kind));
-    let rows = disabled
-        .map(|kind| (kind.label(), requirement(scope, here, kind.precondition(), kind.budget())));
+    let rows = disabled.map(|kind| (kind.label(), requirement(scope, here, kind)));
 
     html! {
         details {
@@ -117,13 +116,9 @@ fn disabled_steps(scope: &Scope, here: &Position, next: &[Successor]) -> Markup 
 
 /// Says what a disabled action requires: more of its budget if that is spent, and otherwise its
 /// precondition.
-fn requirement(
-    scope: &Scope,
-    here: &Position,
-    precondition: &str,
-    budget: Option<Budget>,
-) -> String {
-    let Some(budget) = budget else { return precondition.to_owned() };
+fn requirement(scope: &Scope, here: &Position, kind: ActionKind) -> String {
+    let precondition = kind.precondition();
+    let Some(budget) = kind.budget() else { return precondition.to_owned() };
     let allowed = scope.bounds.budget(budget);
     if allowed == 0 {
         "a budget above zero".to_owned()
